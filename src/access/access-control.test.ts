@@ -1,5 +1,3 @@
-/** Who is recognised by what, and what becomes of calls that last longer than a permission. */
-
 import { Metadata } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
@@ -71,16 +69,16 @@ const bearer = (text: string): Partial<ShownCredentials> => ({ authorization: `B
 
 test.each<[string, Partial<ShownCredentials>, string, string]>([
   ['a token', bearer(alice.text), 'alice', ''],
-  ['a scheme in other letters', { authorization: `bearer  ${alice.text}` }, 'alice', ''],
+  ['a lowercase scheme', { authorization: `bearer  ${alice.text}` }, 'alice', ''],
   ['a certificate of this cluster', certificate('alice', 'kindred://shop/client/alice'), 'alice', ''],
   ['a name that the identity lists', certificate('x', 'spiffe://shop/bob'), 'bob', ''],
   ['a certificate of another cluster', certificate('x', 'kindred://blog/client/alice'), '', 'names "alice"'],
   ['a certificate of a node', certificate('alice', 'kindred://shop/node/alice'), '', 'names "alice"'],
-  ['nothing', {}, '', 'without a token or a certificate'],
-  ['something else', { authorization: 'Basic YTpi' }, '', 'must be "Bearer" and a token'],
+  ['no credentials', {}, '', 'authentication is required'],
+  ['another scheme', { authorization: 'Basic YTpi' }, '', 'must be "Bearer" followed by a token'],
   ['a token with another secret', bearer(`${alice.text.slice(0, -2)}-_`), '', 'with this secret'],
   [
-    'a wrong token with a good certificate',
+    'an invalid token with a valid certificate',
     { ...certificate('alice', 'kindred://shop/client/alice'), ...bearer(tokenOf('alice').text) },
     '',
     'it was revoked',
@@ -91,7 +89,7 @@ test.each<[string, Partial<ShownCredentials>, string, string]>([
   expect(caller.objection()?.kind).toBe(who === '' ? 'unauthenticated' : undefined);
 });
 
-test('a caller follows the policy, and a token ends in time', () => {
+test('applies policy changes and token expiry to an existing caller', () => {
   const world = new World();
   const caller = world.caller(bearer(alice.text));
   const mayRead = (): string | undefined => caller.refusal('read', { kind: 'cluster' })?.kind;
@@ -110,7 +108,7 @@ test('a caller follows the policy, and a token ends in time', () => {
   expect(mayRead()).toBeUndefined();
 });
 
-test('callers who are not known have the roles of "anonymous"', () => {
+test('unauthenticated callers have the roles of "anonymous"', () => {
   const world = new World();
   world.policy = { ...enforced, identities: [identity('anonymous')] };
   expect(world.caller({}).describe().identity).toBe('anonymous');
@@ -118,7 +116,7 @@ test('callers who are not known have the roles of "anonymous"', () => {
   expect(world.caller(bearer(tokenOf('anonymous').text)).objection()?.kind).toBe('unauthenticated');
 });
 
-test('what is only reported is done', () => {
+test('report mode allows requests that it reports', () => {
   const world = new World();
   world.policy = { ...enforced, mode: 'report' };
   const stranger = world.caller({});
@@ -130,7 +128,7 @@ test('what is only reported is done', () => {
 });
 
 test.each(['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1'])(
-  '%s is trusted where that is set',
+  '%s is trusted if trustLoopback is set',
   (address) => {
     expect(new World().caller({ address }).objection()?.kind).toBe('unauthenticated');
     expect(new World().caller({ address }, true).objection()).toBeUndefined();
@@ -141,7 +139,7 @@ test.each(['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1'])(
 );
 
 test.each(['own', 'node'] as const)(
-  'a watch ends with the permission for it; HTTP/2 by %s',
+  'a watch ends when its permission is revoked (HTTP/2: %s)',
   async (http2) => {
     const world = new World();
     const port = await startClientPort({ access: world.controlled(), http2 });
@@ -151,7 +149,10 @@ test.each(['own', 'node'] as const)(
       await port.stop();
     });
     const rejected = await failureOf((options) => topology.getTopology({}, options));
-    expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('without a token') });
+    expect(rejected).toMatchObject({
+      code: 16,
+      details: expect.stringContaining('authentication is required'),
+    });
     const metadata = new Metadata({ authorization: `Bearer ${alice.text}` });
     const watch = topology.watchTopology({}, { metadata })[Symbol.asyncIterator]();
     expect((await watch.next()).done).toBe(false);
@@ -162,14 +163,14 @@ test.each(['own', 'node'] as const)(
   },
 );
 
-test('a watch that is only reported is reported once, whatever it sends', async () => {
+test('report mode reports a watch only once', async () => {
   const world = new World();
   world.policy = undefined;
   const port = await startClientPort({ access: world.controlled() });
   const { channel, topology } = clientsOf(port.address);
   const watch = topology.watchTopology({})[Symbol.asyncIterator]();
   await watch.next();
-  // Permissions come while the call goes on.
+  // Access control is enabled during the call.
   world.policy = { ...enforced, mode: 'report' };
   for (const failed of ['n1', 'n2', 'n3']) {
     port.see([failed]);
@@ -184,7 +185,7 @@ test('a watch that is only reported is reported once, whatever it sends', async 
   await port.stop();
 });
 
-test.each(['own', 'node'] as const)('calls wait until a new JWT is checked; HTTP/2 by %s', async (http2) => {
+test.each(['own', 'node'] as const)('calls wait until a new JWT is verified (HTTP/2: %s)', async (http2) => {
   const world = new World();
   const checked = new Set<string>();
   world.jwt = {
@@ -219,7 +220,7 @@ test.each(['own', 'node'] as const)('calls wait until a new JWT is checked; HTTP
   expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('names "carol"') });
 });
 
-test('a JWT that nobody could check yet is no wrong one, and a good one may be withdrawn', () => {
+test('an unverified JWT is not treated as invalid, and a valid one can be revoked', () => {
   const world = new World();
   let result: VerifiedToken | undefined;
   const jwt = { revision: 0, verify: () => undefined, resultOf: () => result };
@@ -237,15 +238,15 @@ test('a JWT that nobody could check yet is no wrong one, and a good one may be w
   expect(world.refused).toEqual([]);
   result = { kind: 'valid', identity: 'alice', untilMicros };
   expect([caller.objection(), mayRead()]).toEqual([undefined, undefined]);
-  // The verifier has forgotten it, and knows nothing else.
+  // The verifier has evicted the result.
   result = undefined;
   expect(mayRead()).toBeUndefined();
-  result = { kind: 'invalid', problem: 'none of the keys', untilMicros };
+  result = { kind: 'invalid', problem: 'unknown key', untilMicros };
   jwt.revision++;
   expect([caller.objection()?.kind, mayRead()]).toEqual(['unauthenticated', 'unauthenticated']);
 });
 
-test('each node allows its share of a quota, to an identity and in a bucket', () => {
+test('each node enforces its share of identity and bucket quotas', () => {
   const world = new World();
   world.policy = {
     ...enforced,

@@ -1,4 +1,4 @@
-/** Decides what callers may do, by the access policy in the cluster map, and reports what was refused. */
+/** Enforces the cluster map's access policy and reports violations. */
 
 import type { AccessMode, AccessPolicy, Quota } from '../core/access/access-policy.ts';
 import { AccessTable } from '../core/access/access-table.ts';
@@ -21,18 +21,18 @@ import { Quotas } from './quotas.ts';
 
 export interface AccessControlDependencies {
   readonly clock: Clock;
-  /** The current cluster map, in which a changed policy is a new object, and the members that share the quotas. */
+  /** The current cluster map and the members that share the quotas. A changed policy must be a new object. */
   readonly layout: {
     readonly map: { readonly clusterId: string; readonly access?: AccessPolicy | undefined };
     readonly members: { readonly length: number };
   };
   readonly observer: Pick<AccessObserver, 'rejected' | 'operationStarted' | 'bytesTransferred'>;
-  /** Checks tokens of another issuer. Without it there are none. */
+  /** Verifies an identity provider's tokens. Without it, JWTs aren't accepted. */
   readonly jwt?: Pick<JwtVerifier, 'verify' | 'resultOf' | 'revision'> | undefined;
 }
 
 export interface AccessControlOptions {
-  /** Callers on this machine may do everything. */
+  /** Grants all permissions to callers on the loopback interface. */
   readonly trustLoopback: boolean;
 }
 
@@ -49,7 +49,6 @@ export class AccessControl {
     this.quotas = new Quotas(() => dependencies.layout.members.length);
   }
 
-  /** The policy in force. `undefined`: there is none. */
   get table(): AccessTable | undefined {
     const { access: policy, clusterId } = this.dependencies.layout.map;
     if (policy !== this.#policy) {
@@ -59,7 +58,7 @@ export class AccessControl {
     return this.#table;
   }
 
-  /** Resolves when it is known who the caller is. `undefined`: it is known already. */
+  /** Returns a promise that resolves once the caller's JWT is verified, or undefined if there is nothing to wait for. */
   verify(authorization: string | undefined): Promise<void> | undefined {
     const { jwt } = this.dependencies;
     if (jwt === undefined || authorization === undefined) return undefined;
@@ -72,15 +71,15 @@ export class AccessControl {
   }
 }
 
-/** One caller. The same object may serve many calls, and outlive the policy. */
+/** An instance may serve many calls and outlive the policy. */
 class ShownCaller implements CallerRights {
   readonly #control: AccessControl;
   readonly #shown: ShownCredentials;
   readonly #isTrusted: boolean;
-  /** The policy under which `#known` was determined. */
+  /** The policy that `#known` was computed from. */
   #table: AccessTable | undefined;
   #known: IdentifiedCaller | undefined;
-  /** What was found out about a token of another issuer, and at which revision. */
+  /** The last successful JWT result, and the verifier's revision at that time. */
   #verified: VerifiedToken | undefined;
   #revision: number | undefined;
 
@@ -128,7 +127,7 @@ class ShownCaller implements CallerRights {
     for (const { name, quota } of users) {
       const retryAfterMs = quotas.waitMs(name, quota, nowMs);
       if (retryAfterMs === 0) continue;
-      const problem = `the quota of ${name} is used up on this node; nothing was done`;
+      const problem = `the quota of ${name} is used up on this node; the request was not executed`;
       return { kind: 'overloaded', retryAfterMs, problem };
     }
     for (const { name } of users) quotas.begun(name);
@@ -148,7 +147,7 @@ class ShownCaller implements CallerRights {
     this.#control.dependencies.observer.bytesTransferred(identity, bytes);
   }
 
-  /** Empty: the caller is not known. */
+  /** Returns an empty string for an unauthenticated caller. */
   #nameIn(table: AccessTable): string {
     const known = this.#identify(table);
     return known.kind === 'known' ? known.identity : '';
@@ -169,7 +168,7 @@ class ShownCaller implements CallerRights {
     return { identity: known.identity, roles: table.rolesOf(known.identity), mode, problem: '' };
   }
 
-  /** `undefined`: the caller may do everything. */
+  /** Returns undefined if the caller is unrestricted. */
   #enforcedTable(): AccessTable | undefined {
     const { table } = this.#control;
     return table === undefined || table.mode === 'open' || this.#isTrusted ? undefined : table;
@@ -193,10 +192,10 @@ class ShownCaller implements CallerRights {
   #identifyBy(table: AccessTable): IdentifiedCaller {
     const { clock, jwt } = this.#control.dependencies;
     const verified = (token: string): VerifiedToken | undefined => {
-      // Streams cannot wait for this. They go on until the token turns out to be wrong.
+      // Streams can't wait for verification, so they continue until the token is found to be invalid.
       void jwt?.verify(token);
       const found = jwt?.resultOf(token);
-      // A good result stays valid until there is another one, even if the verifier has forgotten it.
+      // Keep a valid result until a new one arrives, even if the verifier has evicted it.
       if (found !== undefined) this.#verified = found.kind === 'valid' ? found : undefined;
       return found ?? this.#verified;
     };
@@ -206,7 +205,7 @@ class ShownCaller implements CallerRights {
 
   #rejected(mode: AccessMode, failure: Failure, permission: string): Failure | undefined {
     const isEnforced = mode === 'enforce';
-    // Nobody knows yet whether the caller may do it.
+    // The caller hasn't been authenticated yet, so this isn't a violation.
     if (failure.kind === 'overloaded') return isEnforced ? failure : undefined;
     const isDenied = failure.kind === 'permission-denied';
     const identity = isDenied ? failure.identity : '';
@@ -217,7 +216,7 @@ class ShownCaller implements CallerRights {
   }
 }
 
-/** Whose quotas an operation uses. Mostly nobody has one. */
+/** Returns the quotas that an operation is charged to. Usually there are none. */
 function quotaUsers(
   table: AccessTable,
   identity: string,

@@ -1,4 +1,4 @@
-/** Records what callers do in the metrics, and what they were denied in the node's log and the audit log as well. */
+/** Records callers' usage in the metrics. Also writes denials to the node's log and the audit log. */
 
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -6,16 +6,15 @@ import { LogThrottle } from '../observe/log-throttle.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { AuditLog } from './audit-log.ts';
 
-/** Something that a caller may not do. */
 export interface RejectedAccess {
-  /** Empty: the caller is not known. */
+  /** Empty for an unauthenticated caller. */
   readonly identity: string;
-  /** Of the caller. Empty: it has gone. */
+  /** Empty if the caller has disconnected. */
   readonly address: string;
-  /** Empty: none was asked for, because the caller is not known. */
+  /** Empty if authentication failed before a permission was checked. */
   readonly permission: string;
   readonly problem: string;
-  /** False: it was done all the same, because the policy only reports. */
+  /** False in `report` mode, where the request still runs. */
   readonly isEnforced: boolean;
 }
 
@@ -43,11 +42,10 @@ export class AccessObserver {
     if (isEnforced) audit?.tell({ event: 'refused', ...rejected });
     // The key omits the bucket, so that a caller can't flood the log by trying one bucket after another.
     if (!this.#throttle.allows(`${identity} ${permission.split(':')[0]}`, env.clock.monotonicMs())) return;
-    const what = isEnforced ? 'a call was refused' : 'a call will be refused once permissions are enforced';
+    const what = isEnforced ? 'a call was rejected' : 'a call will be rejected once permissions are enforced';
     log.warn({ identity, permission }, `${what}: ${problem}`);
   }
 
-  /** `identity` is empty for an unknown caller. */
   operationStarted(identity: string): void {
     this.#deps.metrics.identityOperations.with(identity).add();
   }

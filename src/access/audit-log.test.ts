@@ -6,7 +6,7 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { silentLogger } from '../observe/log.ts';
 import { AuditLog } from './audit-log.ts';
 
-test('refusals do not fill the disk, and those that are left out are counted', () => {
+test('rate-limits rejections and counts the omitted ones', () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-audit-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'audit.jsonl');
@@ -30,7 +30,7 @@ test('refusals do not fill the disk, and those that are left out are counted', (
   expect(statSync(path).mode & 0o777).toBe(0o600);
 });
 
-test('refused writes are refusals, and those that were done are all told', () => {
+test('rate-limits rejected writes, but logs every executed write', () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-audit-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'audit.jsonl');

@@ -1,6 +1,6 @@
 /**
- * The audit log: one JSON line for each call that administers the cluster, for each refusal and, if wanted, for each write. Lines have the
- * identity of the caller and never a value. Like any log it never holds the node up.
+ * The audit log has one JSON line for each administrative call, each rejection and, optionally, each write. Lines include the
+ * caller's identity but never a value. Writing to it never blocks the node.
  */
 
 import { closeSync, openSync } from 'node:fs';
@@ -29,11 +29,11 @@ export type AuditEvent =
       readonly method: string;
       readonly identity: string;
       readonly bucket: string;
-      /** Only for a key that has a group. Written in the same way as the key. */
+      /** Encoded like `key`. */
       readonly group?: string;
-      /** As UTF-8. Bytes that are none are replaced. */
+      /** Decoded as UTF-8, with invalid bytes replaced. */
       readonly key: string;
-      /** The name of the gRPC code. */
+      /** The name of the gRPC status code. */
       readonly code: string;
     };
 
@@ -43,9 +43,9 @@ export interface AuditLogOptions {
   readonly writes: boolean;
 }
 
-/** Strangers must not fill the disk. */
+/** Keeps unauthenticated callers from filling the disk. */
 const rejectionsPerSecondMax = 100;
-/** Writes that end so were refused, and callers may try them as often as they like. */
+/** Writes that fail with these codes count as rejections, because a caller can send any number of them. */
 const rejectionCodes: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'PERMISSION_DENIED',
@@ -54,7 +54,7 @@ const rejectionCodes: ReadonlySet<string> = new Set([
 ]);
 
 export class AuditLog {
-  /** Whether writes are told as well. */
+  /** True if writes are audited. */
   readonly writes: boolean;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
   readonly #node: string;
@@ -77,7 +77,7 @@ export class AuditLog {
       throw new ConfigError([`access.audit_log: the file cannot be opened: ${(error as Error).message}`]);
     }
     const onRecovered = (linesLost: number): void =>
-      log.error({ linesLost }, 'the audit log could not be written for a while, and lines are missing');
+      log.error({ linesLost }, 'the audit log was temporarily unwritable, and some lines were lost');
     this.#output = new LogOutput({ timers: env.timers, onRecovered }, this.#fd);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Tokens that the cluster itself gives out: `kindred_`, an id, `_` and a secret of 256 random bits. The name in front lets programs that look
- * for leaked secrets find it. Only a hash is stored, so nobody can read a token from a disk or a cluster map.
+ * A cluster-issued token is `kindred_`, an ID, `_` and a 256-bit random secret. The prefix lets secret scanners find leaked tokens.
+ * Only a hash is stored, so a token can't be recovered from a disk or the cluster map.
  */
 
 import { hash as hashOnce, timingSafeEqual } from 'node:crypto';
@@ -8,12 +8,11 @@ import type { AccessToken } from '../core/access/access-policy.ts';
 
 const pattern = /^kindred_([0-9a-f]{12})_[A-Za-z0-9_-]{43}$/;
 
-/** The id in a token. `undefined`: it is none of these tokens. */
 export function tokenIdOf(text: string): string | undefined {
   return pattern.exec(text)?.[1];
 }
 
-/** Takes the same time wherever the two differ. */
+/** Compares in constant time. */
 export function isToken(text: string, { hash }: Pick<AccessToken, 'hash'>): boolean {
   return timingSafeEqual(tokenHash(text), Buffer.from(hash, 'hex'));
 }

@@ -1,4 +1,4 @@
-/** Tokens of an identity provider on this machine: what is accepted, and how its keys change. */
+/** Tests JWT verification and key rotation against a local identity provider. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -29,9 +29,9 @@ const pairOf = async (alg: string, kid?: string): Promise<Pair> => {
 let pairs: readonly Pair[];
 let published: readonly Pair[];
 let asked = 0;
-/** What the node wants to become of the connection afterwards. */
+/** The Connection header of the last request. */
 let connection: string | undefined;
-/** The provider answers after this. */
+/** The provider waits for this promise before it responds. */
 let responding: Promise<void> | undefined;
 let server: Server;
 let url: string;
@@ -77,7 +77,7 @@ class World {
   }
 }
 
-test('tokens of all three algorithms are accepted, and checked once', async () => {
+test('accepts all three algorithms and verifies each token once', async () => {
   const world = new World();
   for (const pair of pairs) {
     const token = await world.sign(pair);
@@ -90,17 +90,17 @@ test('tokens of all three algorithms are accepted, and checked once', async () =
 test.each<[JWTPayload, string]>([
   [{ iss: 'https://other.example.com' }, 'claim "iss"'],
   [{ aud: 'other' }, 'claim "aud"'],
-  [{ exp: 1 }, 'it has expired; by the clock of this node it is'],
+  [{ exp: 1 }, "it has expired; this node's time is"],
   [{ exp: undefined as never }, 'claim "exp" is missing'],
   [{ nbf: 99_999_999_999 }, 'not valid yet'],
   [{ sub: '' }, 'has no claim "sub"'],
-])('a token with %j is refused', async (claims, problem) => {
+])('rejects a token with %j', async (claims, problem) => {
   const world = new World();
   const result = await world.check(await world.sign(pairs[1] as Pair, claims));
   expect(result).toMatchObject({ kind: 'invalid', problem: expect.stringContaining(problem) });
 });
 
-test('tokens without a good signature are refused', async () => {
+test('rejects tokens without a valid signature', async () => {
   const world = new World();
   const [head, body] = (await world.sign(pairs[1] as Pair)).split('.');
   const unsigned = `${Buffer.from('{"alg":"none"}').toString('base64url')}.${body}.`;
@@ -111,11 +111,11 @@ test('tokens without a good signature are refused', async () => {
     expect(await world.check(token), token).toMatchObject({ kind: 'invalid' });
 });
 
-test('a new key is found when a token names it, and an old one ends', async () => {
+test('loads a new key on demand and drops a revoked one', async () => {
   const world = new World();
   const next = await pairOf('ES256', 'next');
   const token = await world.sign(next);
-  expect(await world.check(token)).toMatchObject({ problem: expect.stringContaining('none of the keys') });
+  expect(await world.check(token)).toMatchObject({ problem: expect.stringContaining('not signed with any') });
   published = [next];
   expect(await world.check(token)).toMatchObject({ kind: 'invalid' });
   world.env.advance(11_000);
@@ -126,7 +126,7 @@ test('a new key is found when a token names it, and an old one ends', async () =
   expect(await world.check(await world.sign(pairs[0] as Pair))).toMatchObject({ kind: 'invalid' });
 });
 
-test('a token ends with the key that signed it', async () => {
+test('a token becomes invalid when its key is revoked', async () => {
   const world = new World();
   const [withdrawn, kept] = pairs as [Pair, Pair];
   const [bad, good] = await Promise.all(
@@ -138,16 +138,16 @@ test('a token ends with the key that signed it', async () => {
   published = [kept];
   world.env.advance(300_000);
   await expect.poll(() => world.verifier.revision).toBeGreaterThan(revision);
-  // Calls under way go on until the token was checked again.
+  // In-flight calls continue until the token is verified again.
   expect(world.verifier.resultOf(bad as string)).toMatchObject({ kind: 'valid' });
   expect(await world.check(bad as string)).toMatchObject({
-    problem: expect.stringContaining('none of the keys'),
+    problem: expect.stringContaining('not signed with any'),
   });
   expect(await world.check(good as string)).toMatchObject({ kind: 'valid' });
   expect(world.verifier.revision).toBe(revision + 2);
 });
 
-test('strangers with wrong tokens keep nobody waiting, and push nothing out', async () => {
+test('a flood of invalid tokens neither delays nor evicts valid ones', async () => {
   const world = new World();
   const known = await world.sign(pairs[1] as Pair);
   expect(await world.check(known)).toMatchObject({ kind: 'valid' });
@@ -168,13 +168,13 @@ test('strangers with wrong tokens keep nobody waiting, and push nothing out', as
   await expect.poll(() => asked).toBe(2);
   const next = await world.sign(pairs[2] as Pair);
   expect(await world.check(next)).toMatchObject({ kind: 'valid' });
-  // It is not wrong for certain, so it may come back.
+  // The token isn't known to be invalid, so the client may retry.
   expect(await world.check(wrong(256))).toBeUndefined();
   provider.resolve();
   expect(await world.check(wrong(0))).toMatchObject({ kind: 'invalid' });
 });
 
-test('while the keys cannot be read, the last ones stay in use', async () => {
+test('keeps the previous keys while a reload fails', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-keys-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'keys.json');
@@ -198,13 +198,13 @@ test('while the keys cannot be read, the last ones stay in use', async () => {
   expect(await world.check(newer)).toMatchObject({ kind: 'keys-unavailable' });
 });
 
-test('no connection to the provider is kept, because it may close it before the next time', async () => {
+test('does not reuse connections to the provider', async () => {
   const world = new World();
   expect(await world.check(await world.sign(pairs[0] as Pair))).toMatchObject({ kind: 'valid' });
   expect(connection).toBe('close');
 });
 
-test('an address that sends the node elsewhere is not followed', async () => {
+test('does not follow redirects', async () => {
   const world = new World(`${url}/moved`);
   const result = await world.check(await world.sign(pairs[0] as Pair));
   expect(result).toMatchObject({ kind: 'keys-unavailable' });
@@ -223,7 +223,7 @@ test('a token without a key ID is tried against all keys, including newly publis
     problem: expect.stringContaining('claim "aud"'),
   });
   expect(await world.check(await world.sign(stranger))).toMatchObject({
-    problem: expect.stringContaining('none of the keys'),
+    problem: expect.stringContaining('not signed with any'),
   });
 });
 

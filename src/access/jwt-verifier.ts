@@ -1,6 +1,6 @@
 /**
- * Checks JSON Web Tokens (RFC 7519). Checking a signature takes time, and clients send the same token with every call, so results are
- * remembered: by a hash, and not by the token.
+ * Verifies JSON Web Tokens (RFC 7519). Signature checks are slow and clients reuse tokens, so results are cached by the token's
+ * hash.
  */
 
 import { hash } from 'node:crypto';
@@ -12,22 +12,21 @@ import type { Clock } from '../env/env.ts';
 import { KeySet, type KeySetDependencies } from './key-set.ts';
 
 const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');
-/** Clocks of machines differ by that much. */
+/** The allowed clock skew. */
 const toleranceSeconds = 30;
-/** A token that was wrong may soon be right: the node may get a new key, or a clock may be corrected. */
+/** How long a failure is cached. An invalid token can become valid if the node loads a new key or a clock is corrected. */
 const doubtMicros = 10_000_000;
-/** Of good tokens, and as many of wrong ones. */
+/** The size of each of the two caches. */
 const rememberedMax = 10_000;
-/** Tokens that are checked at the same time. */
+/** The limit on concurrent verifications. */
 const checkingMax = 256;
-/** Tokens that wait at the same time for the keys to be read again. */
+/** The limit on tokens waiting for the keys to reload. */
 const waitingMax = 256;
 
 interface CheckedToken {
   readonly result: VerifiedToken;
-  /** Of the keys that it was checked with. */
   readonly keysVersion: number;
-  /** None of the keys is that of the token, so newer ones may tell otherwise. */
+  /** True if no key matched, so reloading the keys may change the result. */
   readonly lacksKey: boolean;
 }
 
@@ -36,12 +35,12 @@ export class JwtVerifier implements BackgroundService {
   readonly #clock: Clock;
   readonly #config: JwtConfig;
   readonly #valid = new Map<string, CheckedToken>();
-  /** Kept apart from the good tokens, because strangers could otherwise make the node forget those. */
+  /** A separate cache, so that an attacker can't evict valid tokens. */
   readonly #invalid = new Map<string, CheckedToken>();
   readonly #checking = new Map<string, Promise<void>>();
-  /** How many of them wait for the keys. */
+  /** The number of entries in `#checking` that are waiting for keys. */
   #waiting = 0;
-  /** Good tokens that turned out to be good no more. */
+  /** The number of valid tokens that later failed verification. */
   #withdrawn = 0;
 
   constructor(dependencies: KeySetDependencies, config: JwtConfig) {
@@ -50,18 +49,21 @@ export class JwtVerifier implements BackgroundService {
     this.keys = new KeySet(dependencies, config.keys);
   }
 
-  /** Changes when a token that was good may not be so any more: ask for its result again. */
+  /** Changes whenever a valid token may have become invalid. Callers must then call `resultOf` again. */
   get revision(): number {
     return this.keys.version + this.#withdrawn;
   }
 
-  /** Resolves when `resultOf` knows the token. `undefined`: it does already, or too many others are checked. */
+  /**
+   * Returns a promise that resolves once the token is verified, or undefined if the result is cached or too many checks are in
+   * progress.
+   */
   verify(token: string): Promise<void> | undefined {
     const name = hash('sha256', token);
     const known = this.#valid.get(name) ?? this.#invalid.get(name);
     if (known !== undefined && this.#isCurrent(known)) return undefined;
     let checking = this.#checking.get(name);
-    // A good token is checked again in any case. Strangers cannot add to their number.
+    // Previously valid tokens are exempt from the limit, because an attacker can't create them.
     const hasRoom = this.#valid.has(name) || this.#checking.size - this.#waiting < checkingMax;
     if (checking === undefined && hasRoom) {
       checking = this.#check(token).then((checked) => {
@@ -73,7 +75,7 @@ export class JwtVerifier implements BackgroundService {
     return checking;
   }
 
-  /** `undefined`: the token was not checked, because too many others were. A good token stays so until `verify` finds otherwise. */
+  /** Returns undefined if the token was skipped because of overload. A valid result stands until `verify` replaces it. */
   resultOf(token: string): VerifiedToken | undefined {
     const name = hash('sha256', token);
     const invalid = this.#invalid.get(name);
@@ -100,7 +102,7 @@ export class JwtVerifier implements BackgroundService {
     results.set(name, checked);
   }
 
-  /** `undefined`: too many others wait for the keys. */
+  /** Returns undefined if too many tokens are already waiting for keys. */
   async #check(token: string): Promise<CheckedToken | undefined> {
     const checked = await this.#checkNow(token);
     const reading = checked.lacksKey ? this.keys.readAgain() : undefined;
@@ -112,7 +114,7 @@ export class JwtVerifier implements BackgroundService {
     return await this.#checkNow(token);
   }
 
-  /** By the keys that are there. */
+  /** Verifies the token against the cached keys. */
   async #checkNow(token: string): Promise<CheckedToken> {
     const { issuer, audience, identityClaim } = this.#config;
     const nowMicros = this.#clock.wallMicros();
@@ -132,7 +134,7 @@ export class JwtVerifier implements BackgroundService {
       });
       const identity = payload[identityClaim];
       if (typeof identity !== 'string' || identity === '')
-        return invalid(`the token has no claim "${identityClaim}", which names the identity`);
+        return invalid(`the token has no claim "${identityClaim}" to identify the caller`);
       const untilMicros = ((payload.exp as number) + toleranceSeconds) * 1_000_000;
       return { result: { kind: 'valid', identity, untilMicros }, keysVersion, lacksKey: false };
     } catch (error) {
@@ -171,18 +173,18 @@ export class JwtVerifier implements BackgroundService {
 }
 
 function reasonOf(error: Error, nowMicros: number): string {
-  const now = `by the clock of this node it is ${new Date(nowMicros / 1000).toISOString()}`;
+  const now = `this node's time is ${new Date(nowMicros / 1000).toISOString()}`;
   if (error instanceof errors.JWTExpired) return `it has expired; ${now}`;
   if (error instanceof errors.JWTClaimValidationFailed) {
     if (error.claim === 'nbf') return `it is not valid yet; ${now}`;
-    return `its claim "${error.claim}" is missing or not the one that this node takes`;
+    return `its claim "${error.claim}" is missing or has an unexpected value`;
   }
-  if (error instanceof errors.JWKSNoMatchingKey) return 'none of the keys of the issuer has signed it';
-  if (error instanceof errors.JWSSignatureVerificationFailed) return 'its signature is wrong';
+  if (error instanceof errors.JWKSNoMatchingKey) return "it was not signed with any of the issuer's keys";
+  if (error instanceof errors.JWSSignatureVerificationFailed) return 'its signature is invalid';
   if (error instanceof errors.JOSEAlgNotAllowed)
     return `it must be signed with one of ${algorithms.join(', ')}`;
   if (error instanceof errors.JWKSInvalid)
-    return 'the keys of its issuer could not be read, as the log of this node says';
+    return "the issuer's keys could not be loaded (see this node's log)";
   if (error instanceof errors.JOSEError) return 'it is not a JSON Web Token';
   return `the issuer's key cannot be used: ${error.message}`;
 }

@@ -1,6 +1,6 @@
 /**
- * The keys of an identity provider (RFC 7517), from a file or a URL. They are read again from time to time, and when a token names a key that
- * is not among them, because providers change their keys. Meanwhile, and while they cannot be read, the last ones stay in use.
+ * An identity provider's keys (RFC 7517), from a file or URL. Providers rotate keys, so the set is reloaded periodically and
+ * whenever a token names an unknown key. The previous keys stay in use until a reload succeeds.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -11,9 +11,11 @@ import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 
-/** A key that the provider has withdrawn is accepted for about so long. */
+/** Roughly how long a revoked key is still accepted. */
 const refreshMs = 300_000;
-/** Unknown keys make the node read the set this often at most, or strangers could have it ask all the time. Failed reads are retried at this interval. */
+/**
+ * The minimum interval between reloads for unknown keys, so that an attacker can't force constant reloads. Also the retry interval.
+ */
 const pauseMs = 10_000;
 const fetchMsMax = 5_000;
 const lengthMax = 1024 * 1024;
@@ -35,9 +37,8 @@ export class KeySet {
   #count = 0;
   /** When the keys were last loaded. Initially, when the node started. */
   #loadedMs: number;
-  /** Why the last read failed. */
   #failure: string | undefined;
-  /** When reading was begun last. */
+  /** When the last read started. */
   #readMs = Number.NEGATIVE_INFINITY;
   #reading: Promise<void> | undefined;
 
@@ -85,18 +86,18 @@ export class KeySet {
     return [`cannot load access.jwt.keys, so ${effect}: ${this.#failure}`];
   }
 
-  /** Grows with every change of the keys. */
+  /** Increases whenever the keys change. */
   get version(): number {
     return this.#version;
   }
 
-  /** The key that a token was signed with, among those that were read last. Rejects where there is none. */
+  /** Looks up a token's signing key among the cached keys. Rejects if none matches. */
   readonly find: JWTVerifyGetKey = async (header, token) => {
-    if (this.#keys === undefined) throw new errors.JWKSInvalid('the keys of the issuer could not be read');
+    if (this.#keys === undefined) throw new errors.JWKSInvalid("the issuer's keys could not be loaded");
     return await this.#keys(header, token);
   };
 
-  /** Resolves when the keys were read again, because one is missing. `undefined`: they were read a moment ago, or the provider is down. */
+  /** Reloads the keys because one is missing. Returns undefined if they were just read or the provider is down. */
   readAgain(): Promise<void> | undefined {
     // Waiting for a provider that hangs would use up the time that the client needs to try another node.
     if (this.isFailing) return undefined;
@@ -137,7 +138,7 @@ export class KeySet {
       const reason = failureText(error as Error);
       if (reason === this.#failure) return;
       this.#failure = reason;
-      log.error({ source, reason }, 'the keys that check tokens (access.jwt.keys) cannot be read');
+      log.error({ source, reason }, 'cannot load access.jwt.keys');
     }
   }
 
@@ -147,11 +148,11 @@ export class KeySet {
       ending.abort(new Error(`no response within ${fetchMsMax} ms`)),
     );
     try {
-      // The keys are those of this very address, and of none that it might name.
+      // Trust only the configured URL, not a redirect target.
       const response = await fetch(this.#source, {
         redirect: 'error',
         signal: ending.signal,
-        // A busy node would use a kept connection that the provider has closed meanwhile, and reading would fail.
+        // Don't reuse connections, because a busy node may not notice that the provider has closed one.
         headers: { connection: 'close' },
       });
       if (!response.ok) throw new Error(`the response has HTTP status ${response.status}`);

@@ -1,12 +1,12 @@
-/** What identities and buckets use of their quotas on this node. Each node allows its share: a quota divided by the number of members. */
+/** Tracks the quota usage of identities and buckets on this node. Each node enforces the quota divided by the number of members. */
 
 import type { Quota } from '../core/access/access-policy.ts';
 import { Allowance } from '../core/access/allowance.ts';
 
-/** How many users are remembered. When there are more, all counts begin anew. */
+/** Beyond this many identities and buckets, all usage is reset. */
 const usersMax = 20_000;
 
-/** Only what a quota bounds is counted. */
+/** Usage is tracked only for the limits that the quota sets. */
 interface Use {
   operations: Allowance | undefined;
   bytes: Allowance | undefined;
@@ -20,7 +20,7 @@ export class Quotas {
     this.#members = members;
   }
 
-  /** Milliseconds until this user may begin another operation. 0: now. */
+  /** Returns how long the user must wait before its next operation. */
   waitMs(user: string, { operations, bytes }: Quota, nowMs: number): number {
     let use = this.#uses.get(user);
     if (use === undefined) {
@@ -38,12 +38,10 @@ export class Quotas {
     );
   }
 
-  /** An operation has begun. */
   begun(user: string): void {
     this.#uses.get(user)?.operations?.use(1);
   }
 
-  /** An operation has moved so many bytes. */
   moved(user: string, bytes: number): void {
     this.#uses.get(user)?.bytes?.use(bytes);
   }

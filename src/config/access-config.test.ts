@@ -6,7 +6,7 @@ const parse = (text: string) =>
   parseConfig({ file: { name: 'k.yaml', text: `access: { ${text} }\n` } }).config.access;
 const issuer = 'issuer: https://login.example.com, audience: kindred';
 
-test('tokens of an identity provider are accepted with all that they are checked against', () => {
+test('accepts a complete JWT configuration', () => {
   expect(parse('')).toEqual({
     trustLoopback: false,
     jwt: undefined,
@@ -31,7 +31,7 @@ test.each([
     /access\.jwt\.keys: must be a file or begin with https/,
   ],
   [`jwt: { ${issuer}, keys: "http://127.0.0.1.example.com/keys" }`, /must be a file or begin with https/],
-])('%s is refused', (text, message) => {
+])('rejects %s', (text, message) => {
   expect(() => parse(text)).toThrow(ConfigError);
   expect(() => parse(text)).toThrow(message);
 });

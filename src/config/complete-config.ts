@@ -8,7 +8,6 @@ import type { Path, Problem } from './relations.ts';
 import { camelCased, defaultBucket, defaultMember, type Settings } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 
-/** Resolves the file path that the setting `field` contains. */
 type ResolvePath = (field: Path, text: string) => string;
 
 /** Returns `undefined`, and adds a problem, if the settings don't say which member this node is. */
@@ -20,7 +19,7 @@ export function completeConfig(
   if (raw.node === undefined && raw.members.length > 1) {
     problems.push({
       paths: [['node']],
-      message: `is missing, and members has ${raw.members.length}: say which one this is (--node ${raw.members[0]?.id})`,
+      message: `is missing, but members has ${raw.members.length} entries: specify which one is this node (--node ${raw.members[0]?.id})`,
     });
     return undefined;
   }

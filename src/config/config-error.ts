@@ -1,11 +1,11 @@
-/** The configuration cannot be used. `problems` has one line each; the message has them all. */
+/** An invalid configuration. The message lists all `problems`, one per line. */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
   readonly code = 'config-invalid';
   readonly problems: readonly string[];
   constructor(problems: readonly string[], options?: ErrorOptions) {
     const count = problems.length === 1 ? '' : ` (${problems.length} problems)`;
-    super(`configuration refused${count}:\n${problems.map((problem) => `  ${problem}`).join('\n')}`, options);
+    super(`invalid configuration${count}:\n${problems.map((problem) => `  ${problem}`).join('\n')}`, options);
     this.problems = problems;
   }
 }

@@ -20,28 +20,24 @@ test.each([
   ['UTF-16, big endian', utf16be(`\ufeff${TEXT}`)],
   ['UTF-16 without a byte-order mark', Buffer.from(TEXT, 'utf16le')],
   ['UTF-16, big endian, without a byte-order mark', utf16be(TEXT)],
-  ['line ends of Windows', Buffer.from(TEXT.replaceAll('\n', '\r\n'))],
-  ['line ends of old Macs', Buffer.from(`# a comment\n${TEXT}`.replaceAll('\n', '\r'))],
+  ['CRLF line endings', Buffer.from(TEXT.replaceAll('\n', '\r\n'))],
+  ['CR line endings', Buffer.from(`# a comment\n${TEXT}`.replaceAll('\n', '\r'))],
 ])('reads %s', (_name, bytes) => {
   expect(read(bytes)).toEqual({ cluster: { id: 'café' }, node: 'n1' });
 });
 
 test.each([
+  ['Latin-1', Buffer.from(TEXT, 'latin1'), /^k\.yaml:1: .*not valid UTF-8: save the file as UTF-8$/],
   [
-    'Latin-1',
-    Buffer.from(TEXT, 'latin1'),
-    /^k\.yaml:1: .*not valid UTF-8: save the file with the encoding UTF-8$/,
-  ],
-  [
-    'half a character of UTF-16',
+    'a truncated UTF-16 character',
     Buffer.from(`\ufeff${TEXT}`, 'utf16le').subarray(0, 21),
     /not valid UTF-16LE/,
   ],
-  ['zeros at the end', Buffer.from(`${TEXT}\0\0\0`), /holds zero bytes/],
-  ['only zeros', Buffer.alloc(4096), /holds zero bytes/],
+  ['zeros at the end', Buffer.from(`${TEXT}\0\0\0`), /contains zero bytes/],
+  ['only zeros', Buffer.alloc(4096), /contains zero bytes/],
   ['nothing', Buffer.alloc(0), /has no fields/],
   ['only a byte-order mark', Buffer.from('\ufeff'), /has no fields/],
-  ['only a byte-order mark of UTF-16', Buffer.from([0xff, 0xfe]), /has no fields/],
+  ['only a UTF-16 byte-order mark', Buffer.from([0xff, 0xfe]), /has no fields/],
   ['only comments', Buffer.from('# a template\n\n# without its values\n'), /has no fields/],
   ['only a document marker', Buffer.from('---\n'), /has no fields/],
   ['tabs', Buffer.from('cluster:\n\tid: a\n'), /^k\.yaml:2: is indented with a tab/],
@@ -51,9 +47,9 @@ test.each([
     /^k\.yaml:2: .*character U\+00A0/,
   ],
   ['a no-break space alone', Buffer.from('node:\u00a0n1\n'), /^k\.yaml:1: .*character U\+00A0/],
-  ['two documents', Buffer.from('node: a\n---\nnode: b\n'), /holds several documents/],
-  ['an alias of nothing', Buffer.from('node: *n\n'), /^k\.yaml: .*alias/],
-])('refuses %s', (_name, bytes, message) => {
+  ['two documents', Buffer.from('node: a\n---\nnode: b\n'), /contains several documents/],
+  ['an undefined alias', Buffer.from('node: *n\n'), /^k\.yaml: .*alias/],
+])('rejects %s', (_name, bytes, message) => {
   expect(() => read(bytes)).toThrow(ConfigError);
   try {
     read(bytes);
@@ -62,31 +58,34 @@ test.each([
   }
 });
 
-test('a file cut off below a section is refused, and {} means all defaults', () => {
+test('rejects a file truncated after a section name, and treats {} as all defaults', () => {
   const parse = (text: string) => parseConfig({ file: { name: 'k.yaml', text } });
   expect(() => parse('cluster: { id: a }\nmembers:\n')).toThrow('k.yaml:2: members: is empty');
   expect(() => parse('cluster: { id: a }\nstorage:')).toThrow('k.yaml:2: storage: is empty');
   expect(parse('{}').config.cluster.id).toBe('kindred');
 });
 
-test('a file that may be cut off is warned about', () => {
+test('warns about a file that may be truncated', () => {
   const warnings = (text: string) => parseConfig({ file: { name: 'k.yaml', text } }).warnings;
   const members = 'members: [{ id: n1, host: a }]\n';
   expect(warnings(`${members}timeouts:\n  drain_ms: 1000\n`)).toEqual([]);
   expect(warnings(`${members}timeouts:\n  drain_ms: 10`)).toEqual([
-    expect.stringMatching(/^k\.yaml: its last line has no line end/),
+    expect.stringMatching(/^k\.yaml: does not end with a newline/),
   ]);
   expect(warnings(JSON.stringify({ members: [{ id: 'n1', host: 'a' }] }))).toEqual([]);
-  expect(warnings('cluster: { id: a }\n')).toEqual([expect.stringMatching(/^k\.yaml names no members/)]);
+  expect(warnings('cluster: { id: a }\n')).toEqual([expect.stringMatching(/^k\.yaml lists no members/)]);
 });
 
 test.each([
-  ['members: [{ id:\u00a0n1, host: a }]', /its name holds a space or another character .*"id:\\u00a0n1"/],
+  [
+    'members: [{ id:\u00a0n1, host: a }]',
+    /its name contains a space or another invalid character: "id:\\u00a0n1"/,
+  ],
   ['timeouts: { drain_ms: "7" }', /must be a number, so remove the quotes; found "7"/],
   ['timeouts: { drain_ms: 1m }', /must be a number of milliseconds: 60000; found "1m"/],
   [`buckets: [${'{ name: a },'.repeat(1001)}]`, /buckets: has 1,001 items; the limit is 1,000$/],
   ['anti_entropy: { enabled: yes }', /must be true or false; found "yes"/],
   ['members: [{ id: 1, host: a }]', /members\[0\]\.id: must be text, so put it in quotes; found 1/],
-])('says what to change, case %#', (text, message) => {
+])('suggests a fix, case %#', (text, message) => {
   expect(() => parseConfig({ file: { name: 'k.yaml', text } })).toThrow(message);
 });

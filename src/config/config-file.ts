@@ -1,27 +1,26 @@
-/** Reads the configuration file: from its bytes to fields, and from a field back to its line. */
+/** Decodes and parses the configuration file, and maps its fields to line numbers. */
 
 import { isMap, LineCounter, parseDocument, type YAMLParseError, type Node as YamlNode } from 'yaml';
 import { ConfigError } from './config-error.ts';
 import type { Path } from './relations.ts';
 import { encodingOf } from './text-encoding.ts';
 
-/** A configuration file: its name for messages, and its text. */
 export interface ConfigFile {
   readonly name: string;
   readonly text: string;
 }
 
-/** The fields of a file, still unchecked. */
+/** The parsed file, before validation. */
 export interface FileFields {
   readonly input: Record<string, unknown>;
-  /** The line of a field, counted from 1. Undefined for a field that the file does not name. */
+  /** Returns a field's 1-based line number, or undefined if the file doesn't set it. */
   readonly lineOf: (path: Path) => number | undefined;
   readonly warnings: readonly string[];
 }
 
 /**
- * The text of a configuration file. YAML files are UTF-8 or UTF-16, with or without a byte-order mark (YAML 1.2, section
- * 5.2). Throws ConfigError for any other encoding, because a wrong guess would change names and paths.
+ * Accepts UTF-8 and UTF-16, with or without a byte-order mark (YAML 1.2, section 5.2). Throws ConfigError for other encodings,
+ * because a wrong guess would corrupt names and paths.
  */
 export function decodeConfigFile(name: string, bytes: Uint8Array): ConfigFile {
   const encoding = encodingOf(bytes);
@@ -31,17 +30,17 @@ export function decodeConfigFile(name: string, bytes: Uint8Array): ConfigFile {
   } catch (cause) {
     const line = encoding === 'utf-8' ? `:${firstLineNotUtf8(bytes)}` : '';
     throw new ConfigError(
-      [
-        `${name}${line}: the text is not valid ${encoding.toUpperCase()}: save the file with the encoding UTF-8`,
-      ],
+      [`${name}${line}: the text is not valid ${encoding.toUpperCase()}: save the file as UTF-8`],
       { cause },
     );
   }
-  // A file system that lost power can leave zeros where the text had been.
+  // A power failure can leave a file filled with zeros.
   if (text.includes('\0')) {
-    throw new ConfigError([`${name}: holds zero bytes, so it is damaged or no text: write the file again`]);
+    throw new ConfigError([
+      `${name}: contains zero bytes, so it is corrupt or not a text file: write the file again`,
+    ]);
   }
-  // The parser does not know the line endings of old Macs, so it would read the whole file as one comment.
+  // The parser doesn't recognize CR-only line endings, and would read the whole file as one comment.
   return { name, text: text.replace(/\r(?!\n)/g, '\n') };
 }
 
@@ -59,7 +58,7 @@ function firstLineNotUtf8(bytes: Uint8Array): number {
   return index + 1;
 }
 
-/** The fields of `file`. Throws ConfigError when the text is not YAML, or has no fields at all. */
+/** Throws ConfigError if the file is empty or isn't valid YAML. */
 export function readConfigFile(file: ConfigFile): FileFields {
   const { name, text } = file;
   const lines = new LineCounter();
@@ -70,11 +69,10 @@ export function readConfigFile(file: ConfigFile): FileFields {
     throw new ConfigError(cause === undefined ? problems : [cause]);
   }
   const input = toValue(name, () => document.toJS({ maxAliasCount: 100 }));
-  // A failed template or a copy that broke off leaves an empty file. A node must not take that for "all defaults",
-  // because it would start an empty store in a cluster of its own.
+  // A failed template or an interrupted copy leaves an empty file. Treating it as "all defaults" would start a new, empty cluster.
   if (input === null || input === undefined) {
     throw new ConfigError([
-      `${name}: has no fields, so it may not have been written completely. To start with defaults alone, leave the file out or write {}`,
+      `${name}: has no fields, so it may not have been written completely. To use only the defaults, omit the file or write {}`,
     ]);
   }
   if (typeof input !== 'object' || Array.isArray(input)) {
@@ -89,35 +87,33 @@ export function readConfigFile(file: ConfigFile): FileFields {
   const isBlock = isMap(document.contents) && document.contents.flow !== true;
   const warnings =
     isBlock && !/[\n\r\]}"']$/.test(text)
-      ? [
-          `${name}: its last line has no line end, so the file may have been cut off there: check it, and end the line`,
-        ]
+      ? [`${name}: does not end with a newline, so it may be truncated: check the file and add the newline`]
       : [];
   return { input: input as Record<string, unknown>, lineOf, warnings };
 }
 
 function errorText({ code, message }: YAMLParseError): string {
-  // The parser's own words are for programmers.
-  if (code === 'MULTIPLE_DOCS') return 'holds several documents, divided by ---: put all fields into one';
+  // The parser's message refers to its own API.
+  if (code === 'MULTIPLE_DOCS') return 'contains several documents separated by ---: put all fields into one';
   return message.split(':\n')[0] ?? message;
 }
 
-/** Finds the first invisible character that YAML does not treat as a space. The parser only names what it leads to. */
+/** Looks for tabs and invisible characters, for which the parser reports only confusing follow-on errors. */
 export function invisibleCause(name: string, text: string): string | undefined {
   for (const [index, line] of text.split('\n').entries()) {
     const at = `${name}:${index + 1}`;
-    if (/^ *\t+ *[^\s#]/.test(line)) return `${at}: is indented with a tab: YAML takes spaces only`;
+    if (/^ *\t+ *[^\s#]/.test(line)) return `${at}: is indented with a tab: YAML allows only spaces`;
     const character = /[\u00a0\u2000-\u200f\u202f\u2060\u3000\ufeff]/.exec(
       line.replace(/(^| )#.*$/, ''),
     )?.[0];
     if (character === undefined) continue;
     const code = character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0');
-    return `${at}: holds the invisible character U+${code}: type a space in its place, or remove it`;
+    return `${at}: contains the invisible character U+${code}: replace it with a space or remove it`;
   }
   return undefined;
 }
 
-/** Aliases are resolved only when the value is asked for, and fail only then. */
+/** Aliases are resolved lazily, so their errors surface here and not during parsing. */
 function toValue(name: string, read: () => unknown): unknown {
   try {
     return read();

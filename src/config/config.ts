@@ -48,23 +48,19 @@ type WithDefaults<Section, Name extends keyof Section> = Override<
   { [Key in Name]: NonNullable<Section[Key]> }
 >;
 
-/** The member that this node is. */
 export function ownMember(config: Config): MemberConfig {
   const own = config.members.find((member) => member.id === config.node);
-  if (own === undefined) throw new Error(`assertion failed: node ${config.node} is no member`);
+  if (own === undefined) throw new Error(`assertion failed: node ${config.node} is not a member`);
   return own;
 }
 
-/**
- * What all nodes of a cluster must agree on, as canonical JSON: sorted, no spaces, equal text exactly when equal. Peers
- * compare it when a link opens; {@link configurationDifferences} then says what differs.
- */
+/** Returns the settings that all nodes must agree on, as canonical JSON. Peers compare it when they connect. */
 export function canonicalConfiguration(config: Pick<Config, 'buckets' | 'cluster' | 'members'>): string {
   const { buckets, cluster, members } = config;
   return canonicalJson(asWritten({ buckets, cluster, members }));
 }
 
-/** A configuration, or a part of one, with the names that a configuration file uses (`request_ms`). It can be pasted into one. */
+/** Converts field names to the snake_case of a configuration file. */
 export function asWritten(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(asWritten);
   if (typeof value !== 'object' || value === null) return value;
@@ -77,8 +73,8 @@ export function asWritten(value: unknown): unknown {
 }
 
 /**
- * The fields in which two canonical configurations differ, one line each: `members.n2.zone: "a" here, "b" there`. Empty
- * when they are equal. At most 20 lines, the rest counted in a last one. Throws SyntaxError when one is not JSON.
+ * Lists the differences between two canonical configurations, such as `members.n2.zone: "a" here, "b" there`. Returns at most 20
+ * lines, plus a count of the rest. Throws SyntaxError for invalid JSON.
  */
 export function configurationDifferences(here: string, there: string): string[] {
   const ours = flatten(JSON.parse(here));
@@ -96,7 +92,7 @@ export function configurationDifferences(here: string, there: string): string[] 
 
 const differencesShownMax = 20;
 
-/** JSON with sorted member names. `undefined` members are left out, as JSON.stringify does. */
+/** Like JSON.stringify, but with sorted keys. */
 function canonicalJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(canonicalJson).join(',')}]`;
   if (typeof value === 'object' && value !== null) {
@@ -109,7 +105,7 @@ function canonicalJson(value: unknown): string {
   return JSON.stringify(value);
 }
 
-/** Leaves by path. Items of a list go by their id or name, so that a missing member does not shift all that follow. */
+/** Maps paths to leaf values. List items are keyed by ID or name, so that a missing member doesn't shift the rest. */
 function flatten(value: unknown, path = '', into: Map<string, string> = new Map()): Map<string, string> {
   if (typeof value !== 'object' || value === null) {
     into.set(path, JSON.stringify(value));

@@ -6,7 +6,7 @@ const PATHS = knobs()
   .map((setting) => setting.path)
   .filter((path) => !path.includes('[]'));
 
-/** What Kubernetes puts into every pod for a service with one port that has a name. */
+/** Returns the variables that Kubernetes injects for a service with one named port. */
 function serviceLinks(service: string): Record<string, string> {
   return {
     [`${service}_SERVICE_HOST`]: '10.96.0.7',
@@ -21,13 +21,13 @@ function serviceLinks(service: string): Record<string, string> {
 }
 
 test.each(['KINDRED', 'KINDRED_CLIENT', 'KINDRED_PEERS_2', 'KINDRED_STORAGE'])(
-  'the variables of a service called %s set nothing',
+  'ignores the variables of a service called %s',
   (service) => {
     expect(readEnvironment(serviceLinks(service), PATHS)).toEqual([]);
   },
 );
 
-test('no variable of a knob is taken for one of a service', () => {
+test('no setting is mistaken for a service variable', () => {
   const environment = Object.fromEntries(PATHS.map((path) => [environmentName(path), 'tcp://1']));
   expect(readEnvironment(environment, PATHS).map(({ path }) => path)).toEqual(PATHS);
 });
@@ -36,12 +36,12 @@ test.each([
   ['KINDRED_TIMEOUT_REQUEST_MS', /did you mean KINDRED_TIMEOUTS_REQUEST_MS\?/],
   ['KINDRED_LISTEN_HOSTS', /did you mean KINDRED_LISTEN_HOST\?/],
   ['KINDRED_CLIENT_PORT', /no such setting/],
-  ['KINDRED_WHATEVER', /no such setting; .*Unset this one/],
-])('a typing mistake is found: %s', (name, message) => {
+  ['KINDRED_WHATEVER', /no such setting; unset it/],
+])('reports a typo: %s', (name, message) => {
   expect(() => readEnvironment({ [name]: '7400' }, PATHS)).toThrow(message);
 });
 
-test('a value whose bytes were not UTF-8 is refused', () => {
+test('rejects a value that is not valid UTF-8', () => {
   expect(() => readEnvironment({ KINDRED_STORAGE_PATH: '/data/caf\ufffd' }, PATHS)).toThrow(
     'KINDRED_STORAGE_PATH: the value is not valid UTF-8',
   );

@@ -3,23 +3,20 @@
 import { ConfigError } from './config-error.ts';
 import { nearest } from './nearest-name.ts';
 
-/** The variables of a process. */
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The environment variable that sets the knob at `path`. */
 export function environmentName(path: string): string {
   return `KINDRED_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 
-/** One knob that a variable sets. */
 export interface EnvironmentSetting {
   readonly path: string;
   readonly value: string;
-  /** The variable. */
+  /** The name of the variable. */
   readonly name: string;
 }
 
-/** Variables of the command line. They set no knob. */
+/** Variables that belong to the CLI and aren't settings. */
 const OTHER_VARIABLES: ReadonlySet<string> = new Set([
   'KINDRED_CONFIG',
   'KINDRED_ENDPOINT',
@@ -33,8 +30,8 @@ const OTHER_VARIABLES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The settings among the variables of `environment`, given the paths of all knobs. Throws ConfigError for a variable that
- * begins with `KINDRED_` and sets nothing, because a typing mistake must not become a default.
+ * Extracts the settings at `paths` from the environment. Throws ConfigError for an unknown `KINDRED_` variable, so that a typo
+ * doesn't silently select a default.
  */
 export function readEnvironment(environment: Environment, paths: Iterable<string>): EnvironmentSetting[] {
   const pathOf = new Map([...paths].map((path) => [environmentName(path), path]));
@@ -44,14 +41,14 @@ export function readEnvironment(environment: Environment, paths: Iterable<string
     if (!name.startsWith('KINDRED_') || value === undefined) continue;
     const path = pathOf.get(name);
     if (path !== undefined) {
-      // Node puts U+FFFD where bytes are not UTF-8, so two different paths would become one.
+      // Node replaces invalid UTF-8 with U+FFFD, which could make two different paths equal.
       if (value.includes('\ufffd')) problems.push(`${name}: the value is not valid UTF-8`);
       settings.push({ path, value, name });
     } else if (!OTHER_VARIABLES.has(name) && !isServiceLink(name, value)) {
       const near = nearest(name, [...pathOf.keys()]);
       const hint =
         near === undefined
-          ? 'the variable of timeouts.request_ms, for example, is KINDRED_TIMEOUTS_REQUEST_MS. Unset this one'
+          ? 'unset it or correct its name (for example, timeouts.request_ms is KINDRED_TIMEOUTS_REQUEST_MS)'
           : `did you mean ${near}?`;
       problems.push(`${name}: no such setting; ${hint}`);
     }
@@ -61,13 +58,13 @@ export function readEnvironment(environment: Environment, paths: Iterable<string
 }
 
 /**
- * Whether Kubernetes made this variable. For every service it puts such variables into all pods of the namespace, so a
- * service called `kindred` or `kindred-client` must not keep a node from starting. No variable of a knob looks like them.
+ * Returns true for the variables that Kubernetes injects into every pod for each service in the namespace. A service named
+ * `kindred` or `kindred-client` must not prevent a node from starting. No setting's variable matches these patterns.
  */
 function isServiceLink(name: string, value: string): boolean {
   return (
     /^KINDRED_(SERVICE_(HOST|PORT)|PORT(_|$)|[A-Z0-9_]*_(SERVICE_HOST|SERVICE_PORT|PORT_\d+_))/.test(name) ||
-    // Without the address, KINDRED_CLIENT_PORT=7400 is somebody's attempt to set a port.
+    // Require a URL, because KINDRED_CLIENT_PORT=7400 is a mistaken attempt to set a port.
     (name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value))
   );
 }

@@ -12,15 +12,15 @@ test.each([
   '::1',
   'fe80::1',
   '::ffff:10.0.0.1',
-])('a host: %s', (text) => {
+])('accepts %s', (text) => {
   expect(hostProblem(text)).toBeUndefined();
 });
 
 test.each([
-  ['10.0.0.1:7400', /without port/],
-  ['db.example.com:7400', /without port/],
-  ['db:', /without port/],
-  ['[::1]:7400', /without port/],
+  ['10.0.0.1:7400', /without a port/],
+  ['db.example.com:7400', /without a port/],
+  ['db:', /without a port/],
+  ['[::1]:7400', /without a port/],
   ['[::1]', /without brackets/],
   ['http://10.0.0.1', /without a scheme/],
   ['10.0.0.256', /each of its four numbers/],
@@ -28,16 +28,18 @@ test.each([
   ['1::2::3', /must be a host name/],
   ['a b', /must be a host name/],
   ['', /must be a host name/],
-])('no host: %j', (text, message) => {
+])('rejects %j', (text, message) => {
   expect(hostProblem(text)).toMatch(message);
 });
 
-test('every field that takes a host refuses one with a port', () => {
+test('every host field rejects a port', () => {
   const withPort = '10.0.0.1:7400';
   for (const text of [`members: [{ id: n1, host: "${withPort}" }]\n`, `listen: { host: "${withPort}" }\n`]) {
-    expect(() => parseConfig({ file: { name: 'k.yaml', text } })).toThrow(/host: .*without port.*found "10/);
+    expect(() => parseConfig({ file: { name: 'k.yaml', text } })).toThrow(
+      /host: .*without a port.*found "10/,
+    );
   }
   const flags = [{ path: 'listen.host', value: withPort, name: '--listen' }];
-  expect(() => parseConfig({ flags })).toThrow(/--listen: listen\.host: .*without port/);
-  expect(() => parseConfig({ environment: { KINDRED_LISTEN_HOST: withPort } })).toThrow(/without port/);
+  expect(() => parseConfig({ flags })).toThrow(/--listen: listen\.host: .*without a port/);
+  expect(() => parseConfig({ environment: { KINDRED_LISTEN_HOST: withPort } })).toThrow(/without a port/);
 });

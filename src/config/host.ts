@@ -1,27 +1,24 @@
-/** What counts as a host, wherever one is written: in the configuration, in `--member` and in endpoints. */
+/** Validates hosts in the configuration, in `--member` and in endpoints. */
 
 import { isIPv4, isIPv6 } from 'node:net';
 
-/** Says why `text` is neither a host name nor an address. Undefined when it is one. */
 export function hostProblem(text: string): string | undefined {
   if (isIPv6(text)) return undefined;
   if (/^\[.*\]$/.test(text) && isIPv6(text.slice(1, -1))) return 'must be an address without brackets';
   if (/^[a-z][a-z0-9+.-]*:\/\//i.test(text))
     return 'must be a host name or an address, without a scheme such as http://';
   if (/^[^:]+:\d*$|^\[.*\]:\d*$/.test(text))
-    return 'must be a host name or an address, without port: ports have fields of their own';
+    return 'must be a host name or an address, without a port: ports have their own fields';
   if (!/^[A-Za-z0-9_.-]{1,253}$/.test(text)) return 'must be a host name or an address';
   if (/^\d+(\.\d+){3}$/.test(text) && !isIPv4(text))
     return 'looks like an IPv4 address, but each of its four numbers must be 0 to 255, without leading zeros';
   return undefined;
 }
 
-/** Whether only this machine reaches a port that is bound to `host`. */
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }
 
-/** Whether `text` is an HTTP or HTTPS URL instead of a file path. */
 export function isUrl(text: string): boolean {
   return /^https?:\/\//i.test(text);
 }

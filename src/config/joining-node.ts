@@ -1,23 +1,19 @@
-/** The configuration of a node that waits to be added to a running cluster. */
-
 import type { Problem } from './relations.ts';
 import { defaultMember } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 
-/** Addresses to listen on that nobody can dial. */
 const wildcards: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
 /**
- * Keeps only this node's own entry of the settings that all nodes share. The other members, the buckets and N come from the
- * running cluster, so the configuration file of its members can be used unchanged. `undefined`: something is missing, and
- * `problems` says what.
+ * Reduces the cluster-wide settings to this node's own member entry. A joining node gets the other members, the buckets and N from
+ * the cluster, so it can reuse the members' configuration file. Returns undefined and adds to `problems` if a setting is missing.
  */
 export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | undefined {
   const id = raw.node ?? (raw.members.length === 1 ? raw.members[0]?.id : undefined);
   if (id === undefined) {
     problems.push({
       paths: [['node'], ['join']],
-      message: 'is missing: give the node that joins a name of its own (--node n4)',
+      message: 'is missing: give the joining node its own ID (--node n4)',
     });
     return undefined;
   }
@@ -27,7 +23,7 @@ export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | un
   if (own === undefined) {
     problems.push({
       paths: [['members'], ['join']],
-      message: `does not say where the other nodes reach ${id}: add --member ${id}@HOST, or --listen HOST`,
+      message: `has no address for ${id}: add --member ${id}@HOST, or --listen HOST`,
     });
     return undefined;
   }

@@ -1,6 +1,4 @@
-/** Finds the name that someone probably meant to type. */
-
-/** The candidate at most two edits away from `word`, if there is one. */
+/** Suggests a correction for a typo: the closest candidate within two edits, if any. */
 export function nearest(word: string, candidates: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = 3;

@@ -1,4 +1,4 @@
-/** Where this package lies. The same code runs from many files in `src` and, bundled, from a few in `dist`. */
+/** The package root. It is looked up because this code runs both from `src` and from the bundle in `dist`. */
 
 import { findPackageJSON } from 'node:module';
 import { dirname } from 'node:path';

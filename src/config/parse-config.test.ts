@@ -29,7 +29,7 @@ function problems(sources: ConfigSources): readonly string[] {
   return [];
 }
 
-test('nothing at all is a single node with one copy', () => {
+test('an empty configuration is a single node with one replica', () => {
   const { config, warnings } = parseConfig({});
   expect(config.node).toBe('n1');
   expect(config.members).toEqual([
@@ -63,7 +63,7 @@ test('nothing at all is a single node with one copy', () => {
   expect(warnings).toEqual([]);
 });
 
-test('flags win over the environment, the environment over the file, the file over defaults', () => {
+test('the precedence is flags, environment, file, defaults', () => {
   const sources: ConfigSources = {
     ...file(`${THREE}timeouts: { request_ms: 1000, request_ms_max: 9000, drain_ms: 1 }\n`),
     environment: {
@@ -81,7 +81,7 @@ test('flags win over the environment, the environment over the file, the file ov
   });
 });
 
-test('lists come from the environment as YAML, names as they stand', () => {
+test('parses lists in the environment as YAML and takes names verbatim', () => {
   const { config } = parseConfig({
     environment: {
       KINDRED_MEMBERS: '[{id: "1", host: a}, {id: "2", host: b}]',
@@ -94,7 +94,7 @@ test('lists come from the environment as YAML, names as they stand', () => {
   expect(config.cluster).toEqual({ id: '007', replication: 2, partitions: 4096 });
 });
 
-test('variables that Kubernetes injects for a service called kindred are not ours', () => {
+test('ignores the variables that Kubernetes injects for a service called kindred', () => {
   const environment = {
     KINDRED_SERVICE_HOST: '10.1.1.1',
     KINDRED_PORT: 'tcp://10.1.1.1:7400',
@@ -114,7 +114,7 @@ const rejected: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
   [
     'unknown field',
     file('timeouts:\n  foo: 1\n'),
-    [/^k\.yaml:2: timeouts\.foo: no such field; known here: request_ms, /],
+    [/^k\.yaml:2: timeouts\.foo: no such field; valid fields: request_ms, /],
   ],
   [
     'unknown member field',
@@ -148,37 +148,41 @@ const rejected: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
     { flags: [{ path: 'timeouts.drain_ms', value: 'x', name: '--set' }] },
     [/^--set: timeouts\.drain_ms: expected/],
   ],
-  ['node missing', file(THREE.replace('node: n2', '')), [/node: is missing, and members has 3: say which/]],
+  [
+    'node missing',
+    file(THREE.replace('node: n2', '')),
+    [/node: is missing, but members has 3 entries: specify which/],
+  ],
   [
     'node unknown',
     file(THREE.replace('node: n2', 'node: n9')),
     [/^k\.yaml:3: node: is n9, but members has n1, n2, n3: .*\[members: k\.yaml:5\]$/],
   ],
   [
-    'more copies than members',
+    'more replicas than members',
     { ...file(THREE), environment: { KINDRED_CLUSTER_REPLICATION: '5' } },
     [
       /^KINDRED_CLUSTER_REPLICATION: cluster\.replication: is 5, but members has only 3: .*\[members: k\.yaml:5\]$/,
     ],
   ],
-  ['member twice', file(THREE.replace('id: n3', 'id: n1')), [/members\[2\]\.id: n1 is there twice/]],
+  ['member twice', file(THREE.replace('id: n3', 'id: n1')), [/members\[2\]\.id: n1 is listed twice/]],
   [
     'address twice',
     file(THREE.replace('10.0.0.3', '10.0.0.1')),
     [
-      /members\[2\]\.client_port: 10\.0\.0\.1:7400 is also members\[0\]\.client_port \(n1\)/,
+      /members\[2\]\.client_port: 10\.0\.0\.1:7400 is already used by members\[0\]\.client_port \(n1\)/,
       /peer_port/,
       /http_port/,
     ],
   ],
-  ['bucket twice', file('buckets: [{name: a}, {name: a}]\n'), [/buckets\[1\]\.name: a is there twice/]],
+  ['bucket twice', file('buckets: [{name: a}, {name: a}]\n'), [/buckets\[1\]\.name: a is listed twice/]],
   [
-    'bucket above the cluster',
+    'bucket replication above cluster replication',
     file(`${THREE}buckets: [{name: a, replication: 4}]\n`),
     [/buckets\[0\]\.replication: is 4, but cluster\.replication is 3/],
   ],
   [
-    'level above the copies',
+    'level above the replication factor',
     file('buckets: [{name: a, read_level: two}]\n'),
     [/read_level: is two, but the bucket has 1 replicas/],
   ],
@@ -192,31 +196,31 @@ const rejected: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
     'deadlines',
     file('timeouts: { request_ms: 20000 }\n'),
     [
-      /^k\.yaml \(default\): timeouts\.request_ms_max: is 10000, but timeouts\.request_ms asks for at least 20000: .*\[timeouts\.request_ms: k\.yaml:1\]$/,
+      /^k\.yaml \(default\): timeouts\.request_ms_max: is 10000, but timeouts\.request_ms requires at least 20000: .*\[timeouts\.request_ms: k\.yaml:1\]$/,
     ],
   ],
   [
     'margin',
     file('timeouts: { request_ms: 100 }\n'),
-    [/timeouts\.request_ms: is 100, but timeouts\.deadline_margin_ms asks for at least 101/],
+    [/timeouts\.request_ms: is 100, but timeouts\.deadline_margin_ms requires at least 101/],
   ],
   [
     'record',
     file('limits: { record_bytes_max: 2000000 }\n'),
-    [/limits\.record_bytes_max: is 2000000, but buckets\.value_bytes_max asks for at least 2097152/],
+    [/limits\.record_bytes_max: is 2000000, but buckets\.value_bytes_max requires at least 2097152/],
   ],
   [
-    'message for value',
+    'message limit below the value limit',
     file('limits: { message_bytes_max: 1000000, batch_bytes_max: 1024 }\n'),
     [/limits\.message_bytes_max: is 1000000, but buckets\.value_bytes_max/],
   ],
   [
-    'message for batch',
+    'message limit below the batch limit',
     file('limits: { batch_bytes_max: 6000000 }\n'),
-    [/limits\.message_bytes_max: .*limits\.batch_bytes_max asks/],
+    [/limits\.message_bytes_max: .*limits\.batch_bytes_max requires/],
   ],
   [
-    'in flight',
+    'in-flight limit below the message limit',
     file('limits: { bytes_in_flight_max: 1048576 }\n'),
     [/limits\.bytes_in_flight_max: is 1048576, but limits\.message_bytes_max/],
   ],
@@ -238,41 +242,41 @@ const rejected: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
   [
     'suspicion',
     file('heartbeat: { interval_ms: 3000 }\n'),
-    [/failure_detector\.acceptable_pause_ms: is 2000, but heartbeat\.interval_ms asks for at least 3000/],
+    [/failure_detector\.acceptable_pause_ms: is 2000, but heartbeat\.interval_ms requires at least 3000/],
   ],
   [
     'failure',
     file('failure_detector: { failed_phi: 4.5 }\n'),
-    [/failure_detector\.failed_phi: is 4\.5, but failure_detector\.suspect_phi asks for at least 5/],
+    [/failure_detector\.failed_phi: is 4\.5, but failure_detector\.suspect_phi requires at least 5/],
   ],
   [
     'probe',
     file('failure_detector: { suspicion_ms: 400 }\n'),
-    [/failure_detector\.suspicion_ms: is 400, but failure_detector\.probe_timeout_ms asks for at least 500/],
+    [/failure_detector\.suspicion_ms: is 400, but failure_detector\.probe_timeout_ms requires at least 500/],
   ],
 ];
 
-test.each(rejected)('refuses: %s', (_name, sources, expected) => {
+test.each(rejected)('rejects: %s', (_name, sources, expected) => {
   const found = problems(sources);
   expect(found).toHaveLength(expected.length);
   for (const [index, pattern] of expected.entries()) expect(found[index]).toMatch(pattern);
 });
 
-test('all problems are told at once', () => {
+test('reports all problems at once', () => {
   expect(problems(file('a: 1\nb: 2\ntimeouts: { request_ms: x }\n'))).toHaveLength(3);
 });
 
-test('few zones and a store that forgets are warned about, not refused', () => {
+test('only warns about too few zones and the memory engine', () => {
   const { warnings } = parseConfig(
     file(`${THREE.replaceAll('host:', 'zone: a, host:')}storage: { engine: memory }\n`),
   );
   expect(warnings).toEqual([
-    'members are in 1 zone and cluster.replication is 3: copies of a key will share a zone',
-    'storage.engine is memory: this node forgets all its data when it stops',
+    'members are in 1 zone and cluster.replication is 3: replicas of a key will share a zone',
+    'storage.engine is memory: this node loses all its data when it stops',
   ]);
 });
 
-test('the canonical configuration is equal for every node, whatever the order, and shows what differs', () => {
+test('the canonical configuration is independent of node and order, and reports differences', () => {
   const one = parseConfig(file(THREE)).config;
   const reordered = parseConfig(
     file(
@@ -289,7 +293,7 @@ test('the canonical configuration is equal for every node, whatever the order, a
   expect(configurationDifferences(canonicalConfiguration(one), canonicalConfiguration(one))).toEqual([]);
 });
 
-test('differences are bounded', () => {
+test('limits the number of reported differences', () => {
   const many = JSON.stringify({
     members: Array.from({ length: 30 }, (_, index) => ({ id: `n${index}`, zone: 'a' })),
   });
@@ -298,7 +302,7 @@ test('differences are bounded', () => {
   expect(lines.at(-1)).toBe('and 40 more');
 });
 
-test('members on the command line', () => {
+test('parses --member flags', () => {
   expect(parseMemberFlag('n1@h')).toEqual({ id: 'n1', host: 'h' });
   expect(parseMemberFlag('n1@[::1]:1:2:3/z*2.5')).toEqual({
     id: 'n1',
@@ -314,7 +318,7 @@ test('members on the command line', () => {
   }
 });
 
-test('the example file of three nodes is valid for each of them, and they agree', () => {
+test('the three-node example is valid and consistent for each node', () => {
   const name = 'examples/three-nodes.yaml';
   const text = readFileSync(new URL(`../../${name}`, import.meta.url), 'utf8');
   const configs = ['n1', 'n2', 'n3'].map((node) => {
@@ -330,12 +334,12 @@ test('the example file of three nodes is valid for each of them, and they agree'
   expect(configs[0]?.buckets.map((bucket) => bucket.name)).toEqual(['default', 'sessions', 'settings']);
 });
 
-test('no two knobs share an environment variable', () => {
+test('no two settings share an environment variable', () => {
   const names = knobs().map((setting) => environmentName(setting.path));
   expect(new Set(names).size).toBe(names.length);
 });
 
-test('a node that joins has only its own entry, also with the file of the members that it joins', () => {
+test('a joining node keeps only its own entry, even from a shared file', () => {
   const join = {
     path: 'join',
     value: [parseJoinFlag('10.0.0.1'), parseJoinFlag('[::1]:7501')],
@@ -367,10 +371,10 @@ test('a node that joins has only its own entry, also with the file of the member
 });
 
 test.each([
-  [[], 'default: node: is missing: give the node that joins a name of its own'],
-  [['n4'], 'does not say where the other nodes reach n4: add --member n4@HOST, or --listen HOST'],
-  [['n4', '0.0.0.0'], 'does not say where the other nodes reach n4'],
-])('a node that joins must say who and where it is: %j', ([node, host], message) => {
+  [[], 'default: node: is missing: give the joining node its own ID'],
+  [['n4'], 'has no address for n4: add --member n4@HOST, or --listen HOST'],
+  [['n4', '0.0.0.0'], 'has no address for n4'],
+])('a joining node needs an ID and an address: %j', ([node, host], message) => {
   const flags = [
     { path: 'join', value: [parseJoinFlag('10.0.0.1:7500')], name: '--join' },
     ...(node === undefined ? [] : [{ path: 'node', value: node, name: '--node' }]),

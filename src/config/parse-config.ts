@@ -1,6 +1,6 @@
 /**
- * One parse for all sources: flags over environment over file over defaults, then the form (`schema.ts`), then the
- * relations between fields. A problem names where the value came from, the field, both sides, and what to do.
+ * Merges the configuration sources, validates each field (`schema.ts`), then checks the constraints between fields. Each error
+ * names the value's source, the field, any conflicting field and the fix.
  */
 
 import { parse } from 'yaml';
@@ -15,44 +15,41 @@ import { checkRelations, type Path, type Problem, pathText } from './relations.t
 import { checkShape, knobs, type Setting } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 
-/** Where settings come from. Flags win over the environment, and the environment wins over the file. */
+/** Flags override the environment, which overrides the file. */
 export interface ConfigSources {
-  /** The YAML file. */
   readonly file?: ConfigFile | undefined;
-  /** The environment. Only `KINDRED_*` is read: `KINDRED_TIMEOUTS_REQUEST_MS` is `timeouts.request_ms`. */
+  /** Only `KINDRED_*` variables are read. */
   readonly environment?: Environment | undefined;
-  /** Settings from the command line, in order. */
+  /** Applied in order. */
   readonly flags?: readonly ConfigFlag[] | undefined;
-  /** Whether logs go to a terminal; decides the default of `log.format`. Default false. */
+  /** True if logs go to a terminal, which selects the default `log.format`. */
   readonly terminal?: boolean | undefined;
-  /** Makes the path that is meant of one that somebody wrote, as `~/kindred`. Default: paths stay as they are. */
+  /** Expands paths such as `~/kindred`. By default, paths are left unchanged. */
   readonly resolvePath?: ResolvePath | undefined;
 }
 
-/** The path that is meant, or why the text cannot be used as one. */
 export type ResolvePath = (
   text: string,
 ) =>
   | { readonly kind: 'path'; readonly path: string }
   | { readonly kind: 'problem'; readonly message: string };
 
-/** One setting from the command line. */
 export interface ConfigFlag {
-  /** `timeouts.request_ms`. */
+  /** For example, `timeouts.request_ms`. */
   readonly path: string;
-  /** Text, or a value already in the form of the file (a list of members). */
+  /** Text to parse, or an already parsed value such as a list of members. */
   readonly value: unknown;
-  /** The flag that messages name: `--engine`. */
+  /** The flag's name for error messages, such as `--engine`. */
   readonly name: string;
 }
 
-/** A checked configuration. Warnings tell of settings that are allowed, but may be mistakes. */
+/** Warnings are about settings that are valid but may be mistakes. */
 export interface ParsedConfig {
   readonly config: Config;
   readonly warnings: readonly string[];
 }
 
-/** Reads, completes and checks a configuration. Throws ConfigError with every problem found. */
+/** Throws a ConfigError that lists every problem found. */
 export function parseConfig(sources: ConfigSources): ParsedConfig {
   const gathered = gather(sources);
   const shape = checkShape(gathered.input);
@@ -76,7 +73,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   };
 }
 
-/** `undefined`: the file does not name the node, or could not be used without `join`. */
+/** Returns undefined if the file doesn't list the node or would be invalid without `join`. */
 function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Config['founding'] {
   if (!raw.members.some(({ id }) => id === node)) return undefined;
   const problems: Problem[] = [];
@@ -86,7 +83,7 @@ function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Con
   return { cluster, members, buckets, gossip };
 }
 
-/** A member from the command line: `id@host[:client[:peer[:http]]][/zone[*weight]]`, as in `n1@10.0.0.1:7400:7500:7600/rack-a*2`. */
+/** Parses `id@host[:client[:peer[:http]]][/zone[*weight]]`, as in `n1@10.0.0.1:7400:7500:7600/rack-a*2`. */
 export function parseMemberFlag(text: string): Record<string, unknown> {
   const match =
     /^(?<id>[^@]+)@(?<host>\[[^\]]+\]|[^:/*[\]]+)(?::(?<client>\d+)(?::(?<peer>\d+)(?::(?<http>\d+))?)?)?(?:\/(?<zone>[^*]+))?(?:\*(?<weight>[\d.]+))?$/.exec(
@@ -95,7 +92,7 @@ export function parseMemberFlag(text: string): Record<string, unknown> {
   const parts = match?.groups;
   if (parts === undefined) {
     throw new ConfigError([
-      `--member ${text}: must be id@host[:client_port[:peer_port[:http_port]]][/zone][*weight], as n1@10.0.0.1:7400:7500:7600/rack-a`,
+      `--member ${text}: must be id@host[:client_port[:peer_port[:http_port]]][/zone][*weight], such as n1@10.0.0.1:7400:7500:7600/rack-a`,
     ]);
   }
   return {
@@ -109,11 +106,11 @@ export function parseMemberFlag(text: string): Record<string, unknown> {
   };
 }
 
-/** A member to ask for the cluster map, from the command line: `host[:peer_port]`, as in `10.0.0.1:7500`. */
+/** Parses `host[:peer_port]`. */
 export function parseJoinFlag(text: string): Record<string, unknown> {
   const parts = /^(?<host>\[[^\]]+\]|[^:/[\]]+)(?::(?<port>\d+))?$/.exec(text)?.groups;
   if (parts === undefined) {
-    throw new ConfigError([`--join ${text}: must be host[:peer_port] of a member, as 10.0.0.1:7500`]);
+    throw new ConfigError([`--join ${text}: must be host[:peer_port] of a member, such as 10.0.0.1:7500`]);
   }
   return {
     host: parts['host']?.replace(/^\[|\]$/g, ''),
@@ -129,7 +126,7 @@ interface Gathered {
   readonly origin: Origin;
 }
 
-/** Lays the sources over one another, and remembers where each value came from. */
+/** Merges the sources and records where each value came from. */
 function gather(sources: ConfigSources): Gathered {
   const settable = new Map(
     knobs()
@@ -167,7 +164,7 @@ function noSuchField(path: string, known: readonly string[]): string {
   if (near !== undefined) return `there is no field ${path}; did you mean ${near}?`;
   const section = path.slice(0, path.indexOf('.') + 1);
   const beside = section === '' ? [] : known.filter((one) => one.startsWith(section));
-  return `there is no field ${path}${beside.length === 0 ? '' : `; known here: ${beside.join(', ')}`}`;
+  return `there is no field ${path}${beside.length === 0 ? '' : `; valid fields: ${beside.join(', ')}`}`;
 }
 
 function readText(setting: Setting, text: string, name: string): unknown {
@@ -175,7 +172,9 @@ function readText(setting: Setting, text: string, name: string): unknown {
   try {
     return parse(text);
   } catch (cause) {
-    throw new ConfigError([`${name}: is not YAML: ${(cause as Error).message.split('\n')[0]}`], { cause });
+    throw new ConfigError([`${name}: is not valid YAML: ${(cause as Error).message.split('\n')[0]}`], {
+      cause,
+    });
   }
 }
 
@@ -184,7 +183,7 @@ function assign(input: Record<string, unknown>, path: string, value: unknown): v
   let at = input;
   for (const part of parts.slice(0, -1)) {
     const next = at[part];
-    // A scalar in the place of a section is kept, so that the schema reports it.
+    // Keep a scalar that is in place of a section, so that the schema reports it.
     if (next !== undefined && next !== null && typeof next !== 'object') return;
     at[part] = next ?? {};
     at = at[part] as Record<string, unknown>;
@@ -192,7 +191,6 @@ function assign(input: Record<string, unknown>, path: string, value: unknown): v
   at[parts.at(-1) as string] = value;
 }
 
-/** Completes the settings and checks the constraints between them. Adds what is wrong to `problems`. */
 function checkedConfig(raw: RawConfig, sources: ConfigSources, problems: Problem[]): Config | undefined {
   const resolvePath = (field: Path, text: string): string => {
     const resolved = sources.resolvePath?.(text) ?? { kind: 'path', path: text };
@@ -209,17 +207,17 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
   const warnings: string[] = [];
   if (file !== undefined && raw.members.length === 0) {
     warnings.push(
-      `${file.name} names no members, so this node is a cluster of its own. If the file should name some, it is incomplete`,
+      `${file.name} lists no members, so this node forms a single-node cluster. If that is not intended, the file is incomplete`,
     );
   }
   const zones = new Set(config.members.map((member) => member.zone)).size;
   if (zones < config.cluster.replication && config.members.length > 1) {
     warnings.push(
-      `members are in ${zones} zone${zones === 1 ? '' : 's'} and cluster.replication is ${config.cluster.replication}: copies of a key will share a zone`,
+      `members are in ${zones} zone${zones === 1 ? '' : 's'} and cluster.replication is ${config.cluster.replication}: replicas of a key will share a zone`,
     );
   }
   if (config.storage.engine === 'memory') {
-    warnings.push('storage.engine is memory: this node forgets all its data when it stops');
+    warnings.push('storage.engine is memory: this node loses all its data when it stops');
   }
   return warnings;
 }

@@ -1,7 +1,4 @@
-/**
- * Rules between fields of a configuration. Every problem names both fields and says what to change. `settings.ts` checks each field
- * by itself.
- */
+/** Constraints between configuration fields. `settings.ts` validates individual fields. */
 
 import type { Config } from './config.ts';
 import { isUrl } from './host.ts';
@@ -9,23 +6,22 @@ import type { RawBucket } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 import { tlsProblems } from './tls-config.ts';
 
-/** Where a field is: names and indexes, as in `['members', 1, 'zone']`. */
+/** A field's location, such as `['members', 1, 'zone']`. */
 export type Path = readonly (string | number)[];
 
-/** A rule that is broken. `paths` are the fields that it is about, and the message begins with the first one. */
+/** A violated constraint on the fields in `paths`. The message continues a sentence that starts with the first field. */
 export interface Problem {
   readonly paths: readonly Path[];
   readonly message: string;
 }
 
-/** `members[1].zone`, as people write it. */
+/** Formats a path as `members[1].zone`. */
 export function pathText(path: Path): string {
   return path
     .map((part, index) => (typeof part === 'number' ? `[${part}]` : index === 0 ? part : `.${part}`))
     .join('');
 }
 
-/** Adds a problem for every relation between fields of `config` that does not hold. */
 export function checkRelations(config: Config, raw: RawConfig, problems: Problem[]): void {
   const members = config.members.length;
   if (config.cluster.replication > members) {
@@ -37,7 +33,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
   duplicates(raw.members.map((member) => member.id)).forEach((index) => {
     problems.push({
       paths: [['members', index, 'id']],
-      message: `${raw.members[index]?.id} is there twice: ids are names for ever, give each member its own`,
+      message: `${raw.members[index]?.id} is listed twice: give each member a unique, permanent ID`,
     });
   });
   checkAddresses(raw, problems);
@@ -45,7 +41,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
   duplicates(raw.buckets.map((bucket) => bucket.name)).forEach((index) => {
     problems.push({
       paths: [['buckets', index, 'name']],
-      message: `${raw.buckets[index]?.name} is there twice: merge the two`,
+      message: `${raw.buckets[index]?.name} is listed twice: merge the two entries`,
     });
   });
   raw.buckets.forEach((bucket, index) => {
@@ -87,12 +83,12 @@ function checkLowerBounds(config: Config, raw: RawConfig, problems: Problem[]): 
     if (valueAt(field) >= least) continue;
     problems.push({
       paths: [field.split('.'), from.split('.')],
-      message: `is ${valueAt(field)}, but ${from} asks for at least ${least}: ${why}`,
+      message: `is ${valueAt(field)}, but ${from} requires at least ${least}: ${why}`,
     });
   }
 }
 
-/** Room for what surrounds a value or a record in a message. */
+/** The allowance for message overhead around a value or record. */
 const envelopeBytes = 64 * 1024;
 
 function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): LowerBound[] {
@@ -113,41 +109,41 @@ function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): Lo
       field: 'tombstones.grace_ms',
       from: 'timeouts.request_ms_max',
       least: timeouts.request_ms_max + 10_000,
-      why: 'whatever was sent before must have arrived or died when a deletion is forgotten; raise the first or lower the second',
+      why: 'in-flight requests must complete or expire before a tombstone is collected; raise the first or lower the second',
     },
     {
       field: 'tombstones.grace_ms',
       from: 'hints.age_ms_max',
       least: 4 * hints.age_ms_max,
-      why: 'hints must be gone long before a deletion that is newer is forgotten; raise the first or lower the second',
+      why: 'hints must expire long before a newer tombstone is collected; raise the first or lower the second',
     },
     {
       field: 'peers.reconnect_ms_max',
       from: 'peers.reconnect_ms',
-      why: 'the longest pause must not be shorter than the first; raise the first or lower the second',
+      why: 'the maximum delay must not be shorter than the initial delay; raise the first or lower the second',
     },
     {
       field: 'limits.record_bytes_max',
       from: 'buckets.value_bytes_max',
       least: 2 * valueBytesMax,
-      why: 'two racing writers of the largest value must fit; raise the first or lower the second in every bucket',
+      why: 'a record must fit two concurrent writes of the largest value; raise the first or lower the second in every bucket',
     },
     {
       field: 'limits.message_bytes_max',
       from: 'buckets.value_bytes_max',
       least: valueBytesMax + envelopeBytes,
-      why: 'a message must carry the largest value and 64 KiB around it; raise the first or lower the second',
+      why: 'a message must fit the largest value plus 64 KiB of overhead; raise the first or lower the second',
     },
     {
       field: 'limits.message_bytes_max',
       from: 'limits.batch_bytes_max',
       least: limits.batch_bytes_max + envelopeBytes,
-      why: 'a message must carry the largest batch and 64 KiB around it; raise the first or lower the second',
+      why: 'a message must fit the largest batch plus 64 KiB of overhead; raise the first or lower the second',
     },
     {
       field: 'limits.bytes_in_flight_max',
       from: 'limits.message_bytes_max',
-      why: 'one request of the largest size must be able to start; raise the first or lower the second',
+      why: 'the node must be able to admit the largest request; raise the first or lower the second',
     },
     {
       field: 'peers.frame_bytes_max',
@@ -155,27 +151,27 @@ function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): Lo
       least:
         (Math.min(config.cluster.replication, config.members.length) + 1) * limits.record_bytes_max +
         envelopeBytes,
-      why: 'a frame must carry one record of the largest size for each of the N replicas and one more, because merges of racing writes are never refused; raise the first or lower the second',
+      why: 'a frame must fit N + 1 records of the largest size, because merges of concurrent writes are never rejected; raise the first or lower the second',
     },
     {
       field: 'peers.queue_bytes_max',
       from: 'peers.frame_bytes_max',
-      why: 'one frame of the largest size must fit into the queue; raise the first or lower the second',
+      why: 'the queue must fit the largest frame; raise the first or lower the second',
     },
     {
       field: 'failure_detector.failed_phi',
       from: 'failure_detector.suspect_phi',
-      why: 'a node is suspected before it counts as failed; raise the first or lower the second',
+      why: 'a node must become suspect before it is declared failed; raise the first or lower the second',
     },
     {
       field: 'failure_detector.acceptable_pause_ms',
       from: 'heartbeat.interval_ms',
-      why: 'one lost heartbeat must not make a suspect; raise the first or lower the second',
+      why: 'one lost heartbeat must not make a node suspect; raise the first or lower the second',
     },
     {
       field: 'failure_detector.suspicion_ms',
       from: 'failure_detector.probe_timeout_ms',
-      why: 'helpers must have had the time to answer once; raise the first or lower the second',
+      why: 'an indirect probe must have time to complete; raise the first or lower the second',
     },
   ];
 }
@@ -186,10 +182,11 @@ function checkJwt(jwt: RawConfig['access']['jwt'], problems: Problem[]): void {
   const set = required.find((field) => jwt[field] !== undefined);
   if (set !== undefined && missing.length > 0) {
     const others = missing.map((field) => `access.jwt.${field}`).join(' and ');
-    const message = `is set without ${others}: a token is checked against all three`;
+    const message = `is set without ${others}: verifying a token requires all three`;
     problems.push({ paths: [['access', 'jwt', set]], message });
   } else if (jwt.keys !== undefined && isUrl(jwt.keys) && !secureUrl.test(jwt.keys)) {
-    const message = 'must be a file or begin with https://, because everything rests on these keys';
+    const message =
+      'must be a file or begin with https://, because anyone who can alter these keys can forge tokens';
     problems.push({ paths: [['access', 'jwt', 'keys']], message });
   }
 }
@@ -197,14 +194,13 @@ function checkJwt(jwt: RawConfig['access']['jwt'], problems: Problem[]): void {
 /** An attacker who can change the keys in transit can forge any token, so plain HTTP is allowed only on the loopback interface. */
 const secureUrl = /^(https:\/\/|http:\/\/(127\.0\.0\.1|\[::1\]|localhost)[:/])/i;
 
-/** Every seed is a member. */
 function checkSeeds(config: Config, problems: Problem[]): void {
   const ids = new Set<string>(config.members.map(({ id }) => id));
   config.gossip.seeds.forEach((seed, index) => {
     if (ids.has(seed)) return;
     problems.push({
       paths: [['gossip', 'seeds', index], ['members']],
-      message: `is ${seed}, but members has no such id: name members, or leave the list empty`,
+      message: `is ${seed}, but no member has that ID: list only members, or leave the list empty`,
     });
   });
 }
@@ -236,24 +232,21 @@ function checkBucket(bucket: RawBucket, index: number, replication: number, prob
   }
 }
 
-/**
- * Linearizable keys can be read and written in only one way. A setting that equals the default of other buckets counts as not
- * set.
- */
+/** Rejects settings that don't apply to linearizable buckets. A setting that has its default value counts as unset. */
 function checkPolicy(bucket: RawBucket, at: (field: string) => Path, problems: Problem[]): void {
   const isLinearizable = bucket.conflict_policy === 'linearizable';
   for (const field of ['read_level', 'write_level'] as const) {
     if (bucket[field] === 'quorum' || (bucket[field] === 'linearizable') === isLinearizable) continue;
     const message = isLinearizable
-      ? `is ${bucket[field]}, but a linearizable bucket has one level only: leave it out`
-      : `is linearizable, but conflict_policy is ${bucket.conflict_policy}: make that linearizable, or choose another level`;
+      ? `is ${bucket[field]}, but a linearizable bucket has only one level: remove this setting`
+      : `is linearizable, but conflict_policy is ${bucket.conflict_policy}: set conflict_policy to linearizable, or choose another level`;
     problems.push({ paths: [at(field), at('conflict_policy')], message });
   }
   if (!isLinearizable) return;
   const others = { durability: 'sync-quorum', handoff: 'strict' } as const;
   for (const field of ['durability', 'handoff'] as const) {
     if (bucket[field] === others[field]) continue;
-    const message = `is ${bucket[field]}, but a linearizable bucket only has ${others[field]}: leave it out`;
+    const message = `is ${bucket[field]}, but a linearizable bucket supports only ${others[field]}: remove this setting`;
     problems.push({ paths: [at(field), at('conflict_policy')], message });
   }
   if (bucket.blind_write !== 'add-sibling') return;
@@ -272,14 +265,14 @@ function checkAddresses(raw: RawConfig, problems: Problem[]): void {
       else {
         problems.push({
           paths: [['members', index, field]],
-          message: `${address} is also ${holder}: every port of a host can be used once, choose another`,
+          message: `${address} is already used by ${holder}: choose another port`,
         });
       }
     }
   });
 }
 
-/** Indexes of items that occurred before. */
+/** Returns the indexes of repeated names. */
 function duplicates(names: readonly string[]): number[] {
   return names.flatMap((name, index) => (names.indexOf(name) < index ? [index] : []));
 }

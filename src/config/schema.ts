@@ -4,13 +4,12 @@ import * as z from 'zod';
 import { nearest } from './nearest-name.ts';
 import { type RawConfig, settings } from './settings.ts';
 
-/** One leaf of the configuration: what may be set, and how. */
 export interface Setting {
-  /** `timeouts.request_ms`; fields of list items as `members[].zone`. */
+  /** For example, `timeouts.request_ms`, or `members[].zone` for a field of a list item. */
   readonly path: string;
-  /** `text` is taken as it stands from flags and the environment; `data` is read as YAML. */
+  /** How flags and environment variables are parsed: `text` is used verbatim, and `data` is parsed as YAML. */
   readonly reads: 'text' | 'data';
-  /** As JSON; `undefined` when it is required or follows from others. */
+  /** Undefined if the setting is required or derived from other settings. */
   readonly defaultJson: string | undefined;
 }
 
@@ -30,14 +29,13 @@ type CamelCase<Name extends string> = Name extends `${infer Head}_${infer Tail}`
   ? `${Head}${Capitalize<CamelCase<Tail>>}`
   : Name;
 
-/** One field that is refused. */
 export interface ShapeProblem {
   readonly path: readonly (string | number)[];
-  /** What was found against what may stand there, without the path. */
+  /** The expected and actual values, without the path. */
   readonly message: string;
 }
 
-/** Checks the form of `input` and applies the defaults of single fields. */
+/** Validates each field and applies its default. */
 export function checkShape(
   input: unknown,
 ):
@@ -48,17 +46,15 @@ export function checkShape(
   return { kind: 'invalid', problems: result.error.issues.flatMap(describe) };
 }
 
-/** All leaves in the order of the file. Lists (`members`, `buckets`) appear as themselves and with the fields of an item. */
+/** Lists all settings in file order. A list such as `members` appears both as a whole and as the fields of its items. */
 export function knobs(): Setting[] {
   return [...leaves(settings, '')];
 }
 
-/** A member with the default ports and weight. */
 export function defaultMember(id: string, host: string): RawMember {
   return settings.shape.members.unwrap().element.parse({ id, host });
 }
 
-/** The bucket `default` with the default settings. */
 export function defaultBucket(): RawBucket {
   return settings.shape.buckets.unwrap().element.parse({ name: 'default' });
 }
@@ -88,14 +84,14 @@ function describe(issue: z.core.$ZodIssue): ShapeProblem[] {
     return issue.keys.map((key) => {
       const near = nearest(key, known);
       const hint = /[^\x21-\x7e]/.test(key)
-        ? `its name holds a space or another character that no field has: ${visible(key)}`
+        ? `its name contains a space or another invalid character: ${visible(key)}`
         : near === undefined
-          ? `known here: ${known.join(', ')}`
+          ? `valid fields: ${known.join(', ')}`
           : `did you mean ${near}?`;
       return { path: [...path, key], message: `no such field; ${hint}` };
     });
   }
-  // A line such as `members:` with nothing below it. A file that was cut off there looks the same.
+  // A line such as `members:` with nothing below it may indicate a truncated file.
   if (issue.input === null) return [{ path, message: 'is empty: fill it in, or remove it' }];
   if (issue.code === 'too_big' && Array.isArray(issue.input)) {
     const [count, limit] = [issue.input.length, issue.maximum].map((number) => number.toLocaleString('en'));
@@ -122,7 +118,7 @@ function millisecondsOf(text: string): number | undefined {
   return unit === undefined ? undefined : Math.round(Number(amount) * unitsMs[unit as keyof typeof unitsMs]);
 }
 
-/** JSON in which unusual spaces and invisible characters are written as escapes. */
+/** Returns JSON with unusual spaces and invisible characters escaped. */
 function visible(value: unknown): string {
   return JSON.stringify(value).replace(
     /[\u00a0\u2000-\u200f\u2028-\u202f\u2060\u3000\ufeff]/g,
@@ -160,7 +156,7 @@ function* leaves(type: z.core.$ZodType, path: string): Generator<Setting> {
     reads: inner instanceof z.ZodString || inner instanceof z.ZodEnum ? 'text' : 'data',
     defaultJson: type instanceof z.ZodDefault ? JSON.stringify(type.def.defaultValue) : undefined,
   };
-  // Items that are texts or numbers have nothing of their own to set.
+  // Scalar list items have no settings of their own.
   if (inner instanceof z.ZodArray && unwrap(inner.element as z.core.$ZodType) instanceof z.ZodObject)
     yield* leaves(inner.element, `${path}[]`);
 }

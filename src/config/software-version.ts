@@ -1,10 +1,7 @@
-/** The release that this process runs. */
-
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageFolder } from './package-folder.ts';
 
-/** From package.json, read once. */
 export const softwareVersion: string = (
   JSON.parse(readFileSync(join(packageFolder, 'package.json'), 'utf8')) as { readonly version: string }
 ).version;

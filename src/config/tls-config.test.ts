@@ -10,7 +10,7 @@ function parse(text: string): Config {
 
 const pair = 'certificate: a.crt, key: a.key';
 
-test('a certificate is enough for TLS on the ports of clients and metrics', () => {
+test('a certificate enables TLS on the client and metrics ports', () => {
   expect(parse('{}').tls).toMatchObject({ clients: 'off', metrics: 'off', clientCertificates: 'off' });
   expect(parse(`tls: { ${pair} }`).tls).toMatchObject({
     certificate: 'a.crt',
@@ -23,7 +23,7 @@ test('a certificate is enough for TLS on the ports of clients and metrics', () =
   expect(parse(`tls: { ${pair}, clients: optional }`).tls.metrics).toBe('optional');
 });
 
-test('nodes with one file have certificates of their own', () => {
+test('nodes that share a file can have separate certificates', () => {
   const members = 'members: [{ id: n1, host: 10.0.0.1 }, { id: n2, host: 10.0.0.2 }]';
   const { tls } = parse(`${members}\nnode: n2\ntls: { certificate: "/etc/{id}.crt", key: "/etc/{id}.key" }`);
   expect(tls).toMatchObject({ certificate: '/etc/n2.crt', key: '/etc/n2.key' });
@@ -32,15 +32,15 @@ test('nodes with one file have certificates of their own', () => {
 test.each([
   ['tls: { certificate: a.crt }', /tls\.certificate: is set without tls\.key/],
   ['tls: { key: a.key }', /tls\.key: is set without tls\.certificate/],
-  ['tls: { clients: required }', /tls\.clients: is required, but there is no tls\.certificate: make one/],
-  [`tls: { ${pair}, client_certificates: optional }`, /is optional, but tls\.ca names no authority/],
+  ['tls: { clients: required }', /tls\.clients: is required, but there is no tls\.certificate: create one/],
+  [`tls: { ${pair}, client_certificates: optional }`, /is optional, but tls\.ca is not set/],
   [`tls: { ${pair}, ca: ca.crt, clients: off, client_certificates: required }`, /but tls\.clients is off/],
-])('settings that contradict each other are refused: %s', (text, message) => {
+])('rejects contradictory settings: %s', (text, message) => {
   expect(() => parse(text)).toThrow(ConfigError);
   expect(() => parse(text)).toThrow(message);
 });
 
-test('ports on which other machines may speak plain text', () => {
+test('lists the ports that accept remote plaintext', () => {
   const on = (host: string, tls = ''): readonly string[] =>
     plainPorts(parse(`members: [{ id: n1, host: "${host}" }]\ntls: { ${tls} }`));
   for (const host of ['127.0.0.1', '127.1.2.3', '::1', 'localhost']) expect(on(host)).toEqual([]);

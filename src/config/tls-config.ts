@@ -19,32 +19,32 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
     problems.push({ fields: [field, other], message });
   };
   if (certificate === undefined && key !== undefined) {
-    add('key', 'certificate', 'is set without tls.certificate: name the certificate that it belongs to');
+    add('key', 'certificate', 'is set without tls.certificate: set the matching certificate');
   }
   if (certificate !== undefined && key === undefined) {
-    add('certificate', 'key', 'is set without tls.key: name the file with its private key');
+    add('certificate', 'key', 'is set without tls.key: set the file that contains its private key');
   }
   for (const field of ['clients', 'metrics', 'peers'] as const) {
     if (tls[field] === 'off' || certificate !== undefined) continue;
-    const message = `is ${tls[field]}, but there is no tls.certificate: make one with "kindred certs"`;
+    const message = `is ${tls[field]}, but there is no tls.certificate: create one with "kindred certs"`;
     add(field, 'certificate', message);
   }
   if (tls.peers !== 'off' && certificate !== undefined && ca === undefined) {
-    add('peers', 'ca', `is ${tls.peers}, but tls.ca names no authority to check the other nodes with`);
+    add('peers', 'ca', `is ${tls.peers}, but tls.ca is not set: a CA is needed to verify other nodes`);
   }
   if (clientCertificates === 'off') return problems;
   if (ca === undefined) {
-    const message = `is ${clientCertificates}, but tls.ca names no authority to check them with`;
+    const message = `is ${clientCertificates}, but tls.ca is not set: a CA is needed to verify clients`;
     add('client_certificates', 'ca', message);
   }
   if (clientCertificates === 'required' && clients === 'off') {
-    const message = 'is required, but tls.clients is off, so that no client can show one';
+    const message = 'is required, but tls.clients is off, so clients cannot present a certificate';
     add('client_certificates', 'clients', message);
   }
   return problems;
 }
 
-/** The ports on which other machines may speak plain text. */
+/** Returns the ports that accept plaintext from other machines. */
 export function plainPorts({ listen, tls }: Pick<Config, 'listen' | 'tls'>): readonly string[] {
   if (isLoopback(listen.host)) return [];
   return [...(tls.clients === 'required' ? [] : ['client']), ...(tls.peers === 'required' ? [] : ['peer'])];

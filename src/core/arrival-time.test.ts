@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ArrivalTime } from './arrival-time.ts';
 
-test('what a process reads has just arrived, unless it stood still', () => {
+test('treats input as just arrived unless the process stalled', () => {
   const arrival = new ArrivalTime(0);
   for (let nowMs = 100; nowMs <= 1_000; nowMs += 100) {
     arrival.alive(nowMs);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { allocateBytes } from './byte-slab.ts';
 
-test('arrays are zero, of their size, and share no byte', () => {
+test('arrays are zeroed, correctly sized and disjoint', () => {
   const arrays: Uint8Array[] = [];
   for (let round = 0; round < 200; round++) {
     for (const size of [0, 1, 7, 8, 9, 100, 4095, 4096, 4097, 70_000]) {

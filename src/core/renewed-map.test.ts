@@ -5,7 +5,9 @@ import { expect, test } from 'vitest';
 
 const run = promisify(execFile);
 
-/** Twenty entries at a time, two million in all, in a map that has grown old. Prints by how many MiB the old part of the heap grew. */
+/**
+ * Churns two million entries, twenty at a time, through a map in V8's old generation. Prints the old generation's growth in MiB.
+ */
 const churn = `
   import { setImmediate } from 'node:timers/promises';
   import { getHeapSpaceStatistics } from 'node:v8';
@@ -38,8 +40,8 @@ async function grownMebibytes(renewed: 'yes' | 'no'): Promise<number> {
   return Number(stdout);
 }
 
-test('what was deleted does not grow old', async () => {
+test('deleted entries are not promoted to the old generation', async () => {
   expect(await grownMebibytes('yes')).toBeLessThan(2);
-  // If a Map no longer does that, this file has lost its reason.
+  // If a plain Map stops growing here, the workaround can be removed.
   expect(await grownMebibytes('no')).toBeGreaterThan(10);
 });

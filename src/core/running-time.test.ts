@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { RunningTime } from './running-time.ts';
 
-test('it counts what passes while it is asked, from where it was stored', () => {
+test('counts the time between polls, starting from the stored value', () => {
   let now = 5_000;
   const running = new RunningTime(() => now, 70_000);
   expect(running.now()).toBe(70_000);
@@ -11,7 +11,7 @@ test('it counts what passes while it is asked, from where it was stored', () => 
   expect(running.now()).toBe(71_400);
 });
 
-test('of a standstill a second counts, and a clock that goes back counts nothing', () => {
+test('counts a stall as one second and ignores a clock that goes backward', () => {
   let now = 0;
   const running = new RunningTime(() => now, 0);
   now += 3_600_000;

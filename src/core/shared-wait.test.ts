@@ -3,7 +3,7 @@ import { SharedWait } from './shared-wait.ts';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('all that wait for one promise are told in their order, and those that come later too', async () => {
+test('notifies the waiters of a promise in order, including late ones', async () => {
   const told: unknown[] = [];
   const waiting = new SharedWait<string>((item, error) => told.push([item, error]));
   const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];

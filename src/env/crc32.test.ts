@@ -2,7 +2,7 @@ import { crc32 as crc32OfNode } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { crc32 } from './crc32.ts';
 
-test('any length and any start give the sum that stored data has', () => {
+test('matches the checksum of stored data for any length and offset', () => {
   for (const length of [0, 1, 511, 512, 513, 4_096, 100_000]) {
     const bytes = Uint8Array.from(
       { length: length + 3 },

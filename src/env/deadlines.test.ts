@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { Deadlines } from './deadlines.ts';
 
-test('one timer tells of each deadline that is reached, when it is, and of no other', () => {
+test('one timer fires each pending deadline on time, and no others', () => {
   const env = new FakeEnv();
   const told: string[] = [];
   const deadlines = new Deadlines<string>(env, (item) => told.push(`${item} at ${env.clock.monotonicMs()}`));

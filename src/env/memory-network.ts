@@ -1,7 +1,4 @@
-/**
- * The network inside one process, built on the timers of an `Env`. With a fake or simulated env, the same calls always cause the
- * same deliveries in the same order.
- */
+/** An in-process network, built on an `Env`'s timers. It is deterministic with a fake or simulated env. */
 
 import { assert } from '../core/assert.ts';
 import type { Env } from './env.ts';
@@ -14,19 +11,18 @@ import {
   type PeerChannel,
 } from './network.ts';
 
-/** How the network in memory behaves. */
 export interface MemoryNetworkOptions {
-  /** The travel time of each frame in milliseconds. Default 0: delivered at the end of the tick. */
+  /** The one-way delay of each frame. The default, 0, delivers at the end of the tick. */
   readonly latencyMs?: number;
-  /** `send` asks for a pause above this many bytes that the receiver has not taken yet. Default 1 MiB. */
+  /** `send` signals backpressure above this many undelivered bytes. Defaults to 1 MiB. */
   readonly sendBytesMax?: number;
-  /** Largest frame in bytes. Default 16 MiB, as on the real network. */
+  /** Defaults to 16 MiB, as on the real network. */
   readonly frameBytesMax?: number;
 }
 
 type Accept = (channel: PeerChannel, stream: FrameStream) => void;
 
-/** Implements `Network` without sockets. Hosts are ignored, and a port names a listener. */
+/** Hosts are ignored, so a port alone identifies a listener. */
 export class MemoryNetwork implements Network {
   readonly #env: Env;
   readonly #options: Required<MemoryNetworkOptions>;
@@ -67,7 +63,7 @@ export class MemoryNetwork implements Network {
     this.#connections.add(connection);
     connection.dialling.onClose(() => this.#connections.delete(connection));
     connection.later(() => {
-      if (this.#silenced.has(port)) return; // Like a firewall that drops: nobody ever answers.
+      if (this.#silenced.has(port)) return; // Like a firewall that drops packets.
       const accept = this.#listeners.get(port);
       if (accept === undefined)
         connection.fail('unreachable', `connection refused by ${address.host}:${port}`);
@@ -76,21 +72,20 @@ export class MemoryNetwork implements Network {
     return connection.dialling;
   }
 
-  /** Breaks every stream to `port`, as if the process there had died. Everything under way is lost. */
+  /** Resets every stream to `port` and discards in-flight frames, as if its process had crashed. */
   cut(port: number): void {
     for (const connection of [...this.#connections]) {
       if (connection.port === port) connection.fail('reset', `connection to port ${port} was cut`);
     }
   }
 
-  /** While silenced, nothing passes to or from `port` and nobody is told, as if a cable were unplugged. */
+  /** Silently drops all traffic to and from `port`, as if its cable were unplugged. */
   silence(port: number, silent: boolean): void {
     if (silent) this.#silenced.add(port);
     else this.#silenced.delete(port);
   }
 }
 
-/** Two ends, and everything under way between them. */
 class Connection {
   readonly port: number;
   readonly dialling: MemoryFrameStream;
@@ -121,7 +116,7 @@ class Connection {
     this.accepting.pump();
   }
 
-  /** Runs `task` after the travel time. */
+  /** Runs `task` after the network latency. */
   later(task: () => void): void {
     if (this.options.latencyMs === 0) this.#env.timers.endOfTick(task);
     else this.#env.timers.after(this.options.latencyMs, task);
@@ -140,7 +135,6 @@ class Connection {
   }
 }
 
-/** A frame, or the end of the stream, on its way. */
 type Arrival = { readonly kind: 'frame'; readonly frame: Uint8Array } | { readonly kind: 'end' };
 
 class MemoryFrameStream implements FrameStream {
@@ -164,7 +158,7 @@ class MemoryFrameStream implements FrameStream {
     if (this.#closing || this.#finished) return false;
     const { frameBytesMax, sendBytesMax } = this.#connection.options;
     if (frame.byteLength > frameBytesMax) {
-      const message = `a frame of ${frame.byteLength} bytes was to be sent; the limit is ${frameBytesMax}`;
+      const message = `cannot send a frame of ${frame.byteLength} bytes; the limit is ${frameBytesMax}`;
       this.#connection.fail('frame-too-large', message);
       return false;
     }
@@ -201,7 +195,7 @@ class MemoryFrameStream implements FrameStream {
     this.pump();
   }
 
-  /** Delivers what has arrived, if there is a listener. */
+  /** Delivers the buffered frames, if there is a listener. */
   pump(): void {
     if (!this.#connection.established) return;
     for (let next = this.#arrived[0]; next !== undefined; next = this.#arrived[0]) {

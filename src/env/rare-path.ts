@@ -1,68 +1,63 @@
 /**
- * Rare paths: places in the production code where something legal happens that hardly ever occurs on a healthy machine. The
- * simulator takes them often (FoundationDB calls this BUGGIFY: Zhou et al., SIGMOD 2021, section 4.3), and a real node only when
- * it must.
+ * Fault injection points: places where production code can take a legal but rare path. The simulator takes them often
+ * (FoundationDB's BUGGIFY: Zhou et al., SIGMOD 2021, section 4.3), and a real node only when it must.
  *
- * A rare path never breaks a promise. Each is something that load, a failed disk or a slow peer may cause at any time, and the
- * comment at its place says why it is safe.
+ * They never violate a guarantee. Load, a failed disk or a slow peer can cause each one at any time, and a comment at each site
+ * explains why it is safe.
  */
 
-/** The names of the places. When a place is removed from the code, its name is removed here. */
 export type RarePath =
-  /** A group commit leaves operations that wait to the next one. */
+  /** A group commit defers some queued operations to the next commit. */
   | 'group-commit-cut-short'
-  /** A frame to a peer leaves calls that wait to the next one. */
+  /** A frame to a peer defers some queued calls to the next frame. */
   | 'peer-frame-cut-short'
   /** Calls to a peer wait one tick longer than necessary. */
   | 'peer-flush-late'
-  /** A frame of replies to a peer leaves replies that wait to the next one. */
+  /** A frame to a peer defers some queued replies to the next frame. */
   | 'peer-replies-cut-short'
-  /** A record that is in memory is read from the disk anyway. */
+  /** A cached record is read from disk. */
   | 'record-cache-misses'
-  /** A replica refuses a peer's call as if too many were under way. */
+  /** A replica rejects a peer's call as if it were overloaded. */
   | 'replica-overloaded'
-  /** A read asks the replicas in the opposite order, this node last. */
+  /** A read contacts the replicas in reverse order, with this node last. */
   | 'read-farthest-first'
-  /** A read asks all replicas for the record, and none for a digest. */
+  /** A read requests full records instead of digests. */
   | 'read-no-digests'
   /** A matching digest is treated as different, so the records are fetched and merged. */
   | 'read-digest-differs'
-  /** A read asks one more replica without waiting for the slow one. */
+  /** A read sends a hedged request immediately. */
   | 'hedge-at-once'
-  /** A lease covers one epoch, so the next key that needs one waits for the next lease. */
+  /** A lease covers only one epoch, so the next key must wait for a new lease. */
   | 'epoch-lease-of-one'
-  /** A replica has used all epochs of an id, and continues under another. */
+  /** A replica runs out of epochs and switches to a new ID. */
   | 'epochs-used-up'
-  /**
-   * A replica opens a new epoch for a key although it could continue the last one. Each time this costs an entry in the key's
-   * clock.
-   */
+  /** A replica starts a new epoch for a key unnecessarily, which adds an entry to the key's clock. */
   | 'epoch-not-continued'
-  /** A read waits for another one of its key, as if many were under way. */
+  /** A read is coalesced with another read of its key, as if the key were hot. */
   | 'reads-share-early'
-  /** A read triggers a repair of all replicas although none was behind. */
+  /** A read repairs all replicas even though none is stale. */
   | 'repair-needlessly'
-  /** A repair is dropped as if too many were waiting. */
+  /** A repair is dropped as if the queue were full. */
   | 'repair-backlog-full'
-  /** Only one hint is delivered at each look. */
+  /** Hints are replayed one per poll. */
   | 'hint-batch-of-one'
-  /** A confirmed hint stays, and is delivered again. */
+  /** An acknowledged hint is kept and replayed again. */
   | 'hint-delivered-twice'
-  /** A partition is read from the disk again although its trees are correct. */
+  /** A partition's Merkle trees are rebuilt even though they are correct. */
   | 'tree-read-needlessly'
-  /** The trees of a partition are stored although it was just written. */
+  /** A partition's Merkle trees are saved right after a write. */
   | 'tree-stored-early'
-  /** A home reports that it does not know the hash of a partition, so a scan compares lists. */
+  /** A replica reports no hash for a partition, so a scan compares key lists. */
   | 'scan-without-hash'
-  /** A page of a scan ends after one record. */
+  /** A scan page ends after one record. */
   | 'scan-page-of-one'
-  /** Followers get one changed key at a time. */
+  /** Watchers receive one changed key at a time. */
   | 'watch-piece-of-one'
-  /** A comparison ends a second after it has read everything, as if there were many keys. */
+  /** An anti-entropy exchange ends one second after its last read, as if there were many keys. */
   | 'comparison-ends-late'
-  /** A comparison asks for one key of a listing at a time. */
+  /** An anti-entropy exchange lists one key per request. */
   | 'comparison-page-of-one'
-  /** A request is refused as if the node had too many. */
+  /** Admission control rejects a request as if the node were overloaded. */
   | 'admission-refuses'
-  /** A pipeline takes one operation at a time. */
+  /** A pipeline accepts one operation at a time. */
   | 'pipeline-of-one';

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { systemEnv } from './system-env.ts';
 
-test('timers of 50 days do not fire at once', async () => {
+test('50-day timers do not fire immediately', async () => {
   const { timers } = systemEnv();
   const daysMs = 50 * 24 * 3_600_000;
   let fired = 0;

@@ -3,14 +3,14 @@
 import { randomBytes } from 'node:crypto';
 import type { Env } from './env.ts';
 
-/** Node fires a timer with a longer delay at once. */
+/** Node fires a timer immediately if its delay is longer than this. */
 const delayMsMax = 2 ** 31 - 1;
 
 export function systemEnv(): Env {
   return {
     clock: {
       monotonicMs: () => performance.now(),
-      // Not timeOrigin + now(), which would not follow changes of the clock. The hybrid clock makes equal times unique.
+      // timeOrigin + now() wouldn't follow clock adjustments. The hybrid clock makes equal times unique.
       wallMicros: () => Date.now() * 1000,
     },
     timers: {
@@ -42,5 +42,5 @@ export function systemEnv(): Env {
   };
 }
 
-/** One function for the whole process, so that the engine can optimise its calls away. */
+/** A single shared function, so that V8 can optimize the calls away. */
 const never = (): boolean => false;

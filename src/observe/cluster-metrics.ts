@@ -1,6 +1,6 @@
 /**
- * Metrics about the cluster as this node sees it: who is up and why, gossip, hints, comparisons of replicas, deletions, and the
- * rates of background work. Most of these numbers are counted elsewhere, and only read when someone scrapes.
+ * Metrics for failure detection, gossip, hints, anti-entropy, tombstones and background work. Most are read from other components
+ * at scrape time.
  */
 
 import { MetricSet } from './instruments.ts';
@@ -174,7 +174,7 @@ export class ClusterMetrics extends MetricSet {
     'Event loop delay at the last measurement.',
   );
 
-  /** Counts one comparison with a peer, however it ended. */
+  /** Records an anti-entropy exchange, whatever its outcome. */
   compared(peer: string, outcome: string, keysRepaired: number, bytesExchanged: number): void {
     this.#exchangesTotal.with(peer, outcome).add();
     this.#exchangeRepairedKeysTotal.with(peer).add(keysRepaired);

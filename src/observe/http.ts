@@ -1,6 +1,6 @@
 /**
- * The HTTP port: `/metrics` for Prometheus, `/healthz` for "restart me", `/readyz` for "send me requests". It answers
- * from memory, takes only GET and HEAD, and bounds connections, headers and time, so that a scraper cannot hurt the node.
+ * The HTTP port, which serves `/metrics`, `/healthz` (liveness) and `/readyz` (readiness). It responds from memory, accepts only
+ * GET and HEAD, and limits connections, header size and request time, so that a scraper can't harm the node.
  */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -12,20 +12,17 @@ import {
 } from 'node:net';
 import { metricsContentType } from './metrics.ts';
 
-/** Whether this node can serve requests now, and if not, why. */
 export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready'; readonly reason: string };
 
-/** What the port shows. */
 export interface HttpDependencies {
-  /** The text of /metrics. */
   readonly metrics: { text(): Promise<string> };
-  /** Storage works and enough peers are up for a quorum; asked at every /readyz. */
+  /** Called for each `/readyz` request. A node is ready if its storage works and enough peers are up for a quorum. */
   readonly readiness: () => Readiness;
-  /** Finds out who connects. Without it everybody may see everything, in plain text. */
+  /** Authenticates connections. Without it, all endpoints are public and use plaintext. */
   readonly gate?: HttpGate | undefined;
 }
 
-/** Lets a connection in. `problem`: why it may see nothing but health. `report` is called when it has asked for more. */
+/** If `problem` is set, the connection may use only the health endpoints, and `report` is called when it requests `/metrics`. */
 export interface HttpGate {
   admit(
     socket: Socket,
@@ -33,15 +30,14 @@ export interface HttpGate {
   ): void;
 }
 
-/** Somebody who may see nothing but health. */
+/** A connection that may use only the health endpoints. */
 interface Stranger {
   readonly problem: string;
   readonly report: (() => void) | undefined;
 }
 
-/** A running HTTP port. */
 export interface HttpPort {
-  /** The port in use (chosen by the system when 0 was asked for). */
+  /** The bound port, which the system chooses if 0 was requested. */
   readonly port: number;
   /** Closes the port and every connection. */
   close(): Promise<void>;
@@ -51,12 +47,12 @@ export const httpConnectionsMax = 64;
 const headerBytesMax = 8192;
 const requestMsMax = 5000;
 
-/** Opens the port. Rejects with the system's error (`EADDRINUSE`, `EACCES`) when it cannot be bound. */
+/** Rejects with the system error (`EADDRINUSE`, `EACCES`) if the port can't be bound. */
 export async function startHttp(
   dependencies: HttpDependencies,
   options: { readonly host: string; readonly port: number },
 ): Promise<HttpPort> {
-  /** Scrapes at the same time share one answer. */
+  /** Concurrent scrapes share one result. */
   let scrape: Promise<string> | undefined;
   const metricsText = (): Promise<string> => {
     scrape ??= dependencies.metrics.text().finally(() => {
@@ -75,7 +71,7 @@ export async function startHttp(
     },
     (request, response) => {
       const stranger = strangers.get(request.socket);
-      // The gate ends the connections of strangers, which must not happen in the middle of a later answer.
+      // Disable keep-alive, or the gate could close the connection in the middle of a later response.
       if (stranger !== undefined) response.setHeader('Connection', 'close');
       answer(request, response, metricsText, dependencies.readiness, stranger).catch((error: Error) => {
         if (response.headersSent) response.destroy();
@@ -95,13 +91,13 @@ export async function startHttp(
       new Promise((resolve, reject) => {
         listener.close((error) => (error === undefined ? resolve() : reject(error)));
         server.closeAllConnections();
-        // Those that the server has not seen yet.
+        // Also close the connections that are still in the gate.
         for (const socket of open) socket.destroy();
       }),
   };
 }
 
-/** Passes connections on to `server` once it is known who they are. */
+/** Passes connections to `server` after the gate has checked them. */
 function gatedListener(
   server: Server,
   gate: HttpGate,
@@ -110,7 +106,7 @@ function gatedListener(
   return createNetServer((socket) => {
     open.add(socket);
     socket.on('close', () => open.delete(socket));
-    // HTTP has its own listener, and cleans up.
+    // The HTTP server adds its own error listener once it gets the socket.
     socket.on('error', () => socket.destroy());
     gate.admit(socket, (admitted, problem, report) => {
       if (problem !== undefined) strangers.set(admitted, { problem, report });
@@ -124,7 +120,7 @@ function listen(server: NetServer, { host, port }: { host: string; port: number 
     server.once('error', reject);
     server.listen(port, host, () => {
       server.off('error', reject);
-      // One connection could not be accepted, for want of memory or files. The next one may be.
+      // Ignore accept errors, such as running out of memory or file descriptors. The next accept may succeed.
       server.on('error', () => {});
       resolve();
     });
@@ -140,9 +136,9 @@ async function answer(
 ): Promise<void> {
   if (request.method !== 'GET' && request.method !== 'HEAD') {
     response.setHeader('Allow', 'GET, HEAD');
-    // The body is not read: the connection ends with the answer.
+    // The body isn't read, so the connection can't be reused.
     response.setHeader('Connection', 'close');
-    reply(response, 405, 'only GET and HEAD\n');
+    reply(response, 405, 'only GET and HEAD are allowed\n');
     return;
   }
   const path = request.url?.split('?', 1)[0];

@@ -1,17 +1,15 @@
 /**
- * Counters and histograms that cost an addition where they are used. prom-client hashes the labels on every call; these
- * resolve them once and give the numbers to its registry only when someone scrapes.
+ * Counters and histograms that cost one addition per update. prom-client hashes the labels on every call, while these resolve them
+ * once and report their values only at scrape time.
  */
 
 import type { Metric, Registry } from 'prom-client';
 
-/** One time series that only grows. */
 export interface CounterSeries {
-  /** Adds `by`, default 1. Never negative. */
+  /** `by` defaults to 1 and must not be negative. */
   add(by?: number): void;
 }
 
-/** One distribution. */
 export interface HistogramSeries {
   observe(value: number): void;
 }
@@ -25,7 +23,7 @@ export interface Declaration {
 }
 
 interface Series {
-  /** The lines of this series in a scrape, each with a line break before it. `labels` is their text without the braces. */
+  /** Renders the series, with a newline before each line. `labels` excludes the braces. */
   text(name: string, labels: string): string;
 }
 
@@ -53,7 +51,9 @@ export class Family<Child extends Series = Series> extends Instrument {
     this.#create = create;
   }
 
-  /** The series with these label values, in the order of their names. Series beyond the limit share the label values `other`. */
+  /**
+   * Returns the series for these label values, given in declaration order. Series beyond the limit share the label value `other`.
+   */
   with(...values: readonly string[]): Child {
     const key = values.length === 1 ? (values[0] as string) : values.join('\0');
     const found = this.#children.get(key);
@@ -68,7 +68,7 @@ export class Family<Child extends Series = Series> extends Instrument {
     return series;
   }
 
-  /** The text of a scrape: the header, and then one piece for each series. */
+  /** Yields the header, then the text of each series. */
   *texts(): Iterable<string> {
     const { name, help, type } = this.declaration;
     yield `# HELP ${name} ${help}\n# TYPE ${name} ${type}`;

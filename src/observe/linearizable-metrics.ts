@@ -1,5 +1,3 @@
-/** What a node tells of its linearizable keys: which partitions it leads, and why that changes. */
-
 import { MetricSet } from './instruments.ts';
 
 /** The help texts of these metrics become docs/reference/metrics.md. */

@@ -8,7 +8,7 @@ import { LogOutput } from './log-output.ts';
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** A named pipe, because its reader can go and another one can come. */
+/** Creates a named pipe, whose reader can disconnect and be replaced. */
 function pipe(name: string): string {
   const path = join(folder, name);
   execFileSync('mkfifo', [path]);
@@ -18,7 +18,6 @@ function pipe(name: string): string {
 const openReader = (path: string): number => openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
 const openWriter = (path: string): number => openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
 
-/** Reads what the pipe holds. */
 function read(fd: number): string {
   const buffer = Buffer.alloc(4 * 1024 * 1024);
   let length = 0;
@@ -31,7 +30,7 @@ function read(fd: number): string {
   return buffer.toString('utf8', 0, length);
 }
 
-/** An output whose timer runs when the test says so. */
+/** Creates an output whose retry timer is driven by the test. */
 function outputOn(fd: number): { output: LogOutput; recovered: number[]; retry: () => boolean } {
   const recovered: number[] = [];
   let task: (() => void) | undefined;
@@ -56,7 +55,7 @@ function outputOn(fd: number): { output: LogOutput; recovered: number[]; retry: 
 
 const line = (number: number): string => `${String(number).padStart(8, '0')} ${'x'.repeat(90)}\n`;
 
-test('a stuck reader costs lines beyond a bound, and gets the others in order when it reads again', () => {
+test('drops lines beyond the limit for a stuck reader, and delivers the rest in order', () => {
   const path = pipe('stuck');
   const reader = openReader(path);
   const { output, recovered, retry } = outputOn(openWriter(path));
@@ -81,7 +80,7 @@ test('a stuck reader costs lines beyond a bound, and gets the others in order wh
   expect(recovered).toHaveLength(1);
 });
 
-test('a reader that is gone ends nothing, and the next reader gets the lines since then', () => {
+test('survives a closed pipe and delivers buffered lines to the next reader', () => {
   const path = pipe('gone');
   const first = openReader(path);
   const { output, recovered, retry } = outputOn(openWriter(path));
@@ -97,7 +96,7 @@ test('a reader that is gone ends nothing, and the next reader gets the lines sin
   expect([output.linesLost, recovered]).toEqual([0, []]);
 });
 
-test('a full disk costs lines, and does not hold up the end of the process', () => {
+test('a full disk drops lines but does not delay exit', () => {
   const { output } = outputOn(openSync('/dev/full', 'a'));
   for (let number = 0; number < 20_000; number++) output.write(line(number));
   expect(output.linesLost).toBeGreaterThan(9_000);

@@ -1,51 +1,48 @@
 /**
- * Writes a log without ever waiting for whoever reads it. A full disk, a stuck reader or a closed pipe costs log lines, and
- * never the service: lines that cannot be written wait in memory, up to a bound, and lines beyond the bound are counted and lost.
+ * A non-blocking log writer. A full disk, a stuck reader or a closed pipe can lose log lines, but never stalls the node. Unwritten
+ * lines are buffered up to a limit, then counted and dropped.
  */
 
 import sonicBoom from 'sonic-boom';
 import { sleep } from '../env/async.ts';
 import type { Timer, Timers } from '../env/env.ts';
 
-/** Memory for lines that wait until the log can be written again. */
 const waitingBytesMax = 1024 * 1024;
-/** How often a log that could not be written is tried again. */
 const retryMs = 100;
-/** At the end of the process a slow reader gets this many times `retryMs` for the last lines. */
+/** At exit, a slow reader gets this many retries to read the last lines. */
 const lastRetriesMax = 10;
 
-/** What the output needs, and whom it tells. */
 export interface LogOutputDependencies {
   readonly timers: Timers;
-  /** Called when the log can be written again, after this many lines were lost. */
+  /** Called when writes succeed again after lines were lost. */
   readonly onRecovered: (linesLost: number) => void;
 }
 
 type Outcome = 'written' | 'reader-is-slow' | 'failed' | 'lost';
 
-/** One log on an open file descriptor. The descriptor of a pipe or terminal must not block: see `src/cli/server/serving-output.ts`. */
+/** If `fd` is a pipe or terminal, it must be non-blocking. See `src/cli/server/serving-output.ts`. */
 export class LogOutput {
   readonly #stream: sonicBoom.SonicBoom;
   readonly #deps: LogOutputDependencies;
   #linesLost = 0;
   /** Lines lost since `onRecovered` was last called. */
   #linesLostNow = 0;
-  /** Set while lines wait. */
+  /** Set while lines are buffered. */
   #retry: Timer | undefined;
-  /** What became of the last attempt to write. */
+  /** The outcome of the last write. */
   #outcome: Outcome = 'written';
 
   constructor(dependencies: LogOutputDependencies, fd: number) {
     this.#deps = dependencies;
     this.#stream = new sonicBoom.SonicBoom({
       fd,
-      // The line is written before `write` returns, so the last lines of a process that dies are not lost.
+      // Write synchronously, so that a crash doesn't lose the last lines.
       sync: true,
       maxLength: waitingBytesMax,
-      // By default sonic-boom blocks the thread until a stuck reader goes on.
+      // By default, sonic-boom blocks the thread until a stuck reader resumes.
       retryEAGAIN: () => false,
     });
-    // sonic-boom keeps the text that it could not write, and begins with it at the next write.
+    // sonic-boom keeps the unwritten text and retries it on the next write.
     this.#stream.on('error', (error: NodeJS.ErrnoException) => {
       this.#outcome = error.code === 'EAGAIN' ? 'reader-is-slow' : 'failed';
     });
@@ -56,12 +53,12 @@ export class LogOutput {
     });
   }
 
-  /** How many lines were lost since the process began. */
+  /** The total since the process started. */
   get linesLost(): number {
     return this.#linesLost;
   }
 
-  /** Writes a line, with its line end, now or as soon as the log can be written. Returns false when the line is lost. */
+  /** Writes or buffers a line, which must include its newline. Returns false if the line was dropped. */
   write(line: string): boolean {
     return this.#attempt(line) !== 'lost';
   }
@@ -72,8 +69,8 @@ export class LogOutput {
   }
 
   /**
-   * Gives the reader a last chance to take the lines that wait. Blocks the thread for a second at most, so this is only for the end
-   * of the process. The flushSync of sonic-boom would try for ever when the disk is full or the reader is gone.
+   * Tries to flush the buffer at process exit, blocking for at most one second. sonic-boom's flushSync would retry forever if the
+   * disk is full or the reader is gone.
    */
   finish(): void {
     const pause = new Int32Array(new SharedArrayBuffer(4));
@@ -83,7 +80,7 @@ export class LogOutput {
     }
   }
 
-  /** Writes what waits, and then `text`. */
+  /** Writes the buffered lines, then `text`. */
   #attempt(text: string): Outcome {
     this.#outcome = 'written';
     this.#stream.write(text);

@@ -1,24 +1,23 @@
-/** The log of a node: JSON lines for machines, one readable line per event for a terminal. */
+/** The node's log, as JSON lines or in a readable format for terminals. */
 
 import pino from 'pino';
 import { prettyFactory } from 'pino-pretty';
 import { escapeControls } from '../core/control-characters.ts';
 
-/** Writes events. `logger.info({ peer }, 'peer is back')`: fields first, then a sentence without values in it. */
+/** Pass values as fields and keep the message constant: `logger.info({ peer }, 'peer is back')`. */
 export type Logger = pino.Logger;
 
-/** Where lines go: a `LogOutput`, or whatever a test reads. Each call is one line with its line end. */
+/** Receives one line per call, including its newline. */
 export interface LogTarget {
   write(line: string): unknown;
 }
 
-/** What is written, and in which form. */
 export interface LogOptions {
   readonly level: 'fatal' | 'error' | 'warn' | 'info' | 'debug' | 'trace' | 'silent';
   readonly format: 'pretty' | 'json';
 }
 
-/** A logger whose every line carries the node's id. The target has each line before the call returns. */
+/** Creates a synchronous logger that adds the node ID to every line. */
 export function createLogger(
   config: LogOptions,
   options: { readonly node: string; readonly target: LogTarget; readonly color?: boolean },
@@ -33,7 +32,7 @@ export function createLogger(
   };
   if (config.format === 'json')
     return pino(settings, { write: (line) => target.write(escapeControls(line)) });
-  // Not the stream of pino-pretty: it writes later, and falls silent for good after the first closed pipe.
+  // pino-pretty's own stream is unsuitable: it writes asynchronously and stops permanently after a closed pipe.
   const readable = prettyFactory({
     colorize: options.color ?? false,
     ignore: 'node',
@@ -50,7 +49,6 @@ function escapeStrings(_name: string, value: unknown): unknown {
   return typeof value === 'string' ? escapeControls(value) : value;
 }
 
-/** A logger that writes nothing: for tests and tools. */
 export function silentLogger(): Logger {
   return pino({ level: 'silent' });
 }

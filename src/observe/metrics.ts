@@ -1,6 +1,6 @@
 /**
- * The metrics of a node. Their help texts become `docs/reference/metrics.md`. Each node has its own registry, so that several
- * nodes in one process do not mix. Counting on the hot path is an addition: take a series once and keep it.
+ * A node's metrics. Their help texts become `docs/reference/metrics.md`. Each node has its own registry, so that several nodes can
+ * share a process. On hot paths, look up a series once and keep it.
  */
 
 import { collectDefaultMetrics, Registry } from 'prom-client';
@@ -17,16 +17,13 @@ interface RequestSeries {
 const latencyBoundsSeconds = [
   0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 5, 10,
 ];
-/** What is written in one turn of the event loop. It takes about a millisecond. */
+/** How much text to render per event-loop iteration. It takes about a millisecond. */
 const charactersPerTurn = 64 * 1024;
 const siblingBounds = [0, 1, 2, 3, 5, 10, 25, 50, 100];
 const valueBoundsBytes = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576];
 
-/** All metrics of one node. */
 export class Metrics extends MetricSet {
-  /** How the cluster holds together, as this node sees it. */
   readonly cluster = new ClusterMetrics(this.registry);
-  /** What becomes of linearizable keys. */
   readonly linearizable = new LinearizableMetrics(this.registry);
 
   readonly #requestsTotal = this.counter(
@@ -223,18 +220,18 @@ export class Metrics extends MetricSet {
     'bucket',
   );
 
-  /** By method, bucket and level: to look a series up by its labels for each request costs more than the counting. */
+  /** Caches series by method, bucket and level, because a lookup by labels costs more than the update. */
   readonly #requestSeries = new Map<string, Map<string, Map<string, RequestSeries>>>();
 
-  /** With `processMetrics` also memory, CPU, garbage collection and event-loop delay of this process; once per process. */
+  /** `processMetrics` adds memory, CPU, garbage collection and event-loop metrics. Enable it at most once per process. */
   constructor(options: { readonly processMetrics: boolean }) {
     super(new Registry());
     if (options.processMetrics) collectDefaultMetrics({ register: this.registry });
   }
 
   /**
-   * Counts a request that has ended. `bucket` and `level` are empty when the request failed before they were known. `code` is the
-   * name of the gRPC code (`OK`), and `reason` that of the ErrorDetail, empty when there is none.
+   * Records a completed request. `bucket` and `level` are empty if it failed before they were known. `code` is the name of the gRPC
+   * status code, and `reason` comes from the ErrorDetail, if there is one.
    */
   requestEnded(
     method: string,
@@ -251,16 +248,16 @@ export class Metrics extends MetricSet {
   }
 
   /**
-   * Counts a request that the client port refused before it became an operation. It has no time to answer, which would hide how long
-   * the others take.
+   * Records a request that the client port rejected before executing it. Its latency is omitted, because it would skew the
+   * histogram.
    */
   requestRejected(method: string, code: string, reason: string): void {
     this.#requestsTotal.with(method, '', '', code, reason).add();
-    // Without a reason it was not refused to protect the node.
+    // Only load shedding sets a reason.
     if (reason !== '') this.#shedTotal.with(reason).add();
   }
 
-  /** Bounded, because methods, configured buckets and levels are all few. */
+  /** The cache is bounded, because there are few methods, buckets and levels. */
   #seriesOf(method: string, bucket: string, level: string): RequestSeries {
     let buckets = this.#requestSeries.get(method);
     if (buckets === undefined) {
@@ -283,10 +280,7 @@ export class Metrics extends MetricSet {
     return series;
   }
 
-  /**
-   * All of it in the text format of Prometheus. `pause` is awaited again and again, and lets others have their turn: with many buckets the
-   * text has megabytes.
-   */
+  /** Renders the Prometheus text format. With many buckets that takes megabytes, so it awaits `pause` periodically to yield. */
   async text(pause?: () => Promise<void>): Promise<string> {
     const metrics: string[] = [];
     let unpaused = 0;

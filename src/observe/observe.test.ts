@@ -23,7 +23,7 @@ async function http(
 
 const ready = (): Readiness => ({ kind: 'ready' });
 
-test('requests are counted by their labels, and timed', async () => {
+test('counts and times requests by label', async () => {
   const metrics = new Metrics({ processMetrics: false });
   metrics.requestEnded('Get', 'default', 'QUORUM', 'OK', '', 0.001);
   metrics.requestEnded('Get', 'default', 'QUORUM', 'OK', '', 0.5);
@@ -49,7 +49,7 @@ test('requests are counted by their labels, and timed', async () => {
   expect(text).toContain('kindred_shed_total{reason="NODE_OVERLOADED"} 1\n');
 });
 
-test('gauges are read when someone scrapes', async () => {
+test('reads gauges at scrape time', async () => {
   const metrics = new Metrics({ processMetrics: false });
   let pending = 1;
   metrics.hintsPending.readWith(() => [['n2', pending]]);
@@ -62,14 +62,14 @@ test('gauges are read when someone scrapes', async () => {
   expect(text).not.toMatch(/^kindred_node_state/m);
 });
 
-test('two nodes in one process do not mix', async () => {
+test('two nodes in one process have separate metrics', async () => {
   const [one, two] = [new Metrics({ processMetrics: false }), new Metrics({ processMetrics: false })];
   one.readRepairs.add();
   expect(await one.text()).toContain('kindred_read_repairs_total 1\n');
   expect(await two.text()).toContain('kindred_read_repairs_total 0\n');
 });
 
-test('process metrics hold the event-loop delay', async () => {
+test('process metrics include the event-loop delay', async () => {
   const text = await new Metrics({ processMetrics: true }).text();
   expect(text).toContain('nodejs_eventloop_lag_p99_seconds');
   expect(text).toContain('process_resident_memory_bytes');
@@ -80,13 +80,13 @@ class TestMetrics extends MetricSet {
   readonly sizes = this.histogram('h', 'help', [1, 2]);
 }
 
-test('beyond the bound of series the rest shares one', async () => {
+test('series beyond the limit share one label set', async () => {
   const family = new TestMetrics(new Registry()).pairs;
   for (let index = 1; index <= 5002; index++) family.with(String(index), 'q').add();
   expect([...family.texts()].slice(-2)).toEqual(['\nc{a="5000",b="q"} 1', '\nc{a="other",b="other"} 2']);
 });
 
-test('a value on a bound belongs below it', async () => {
+test('histogram bounds are inclusive', async () => {
   const family = new TestMetrics(new Registry()).sizes;
   for (const value of [1, 2, 3]) family.with().observe(value);
   const lines = ['h_bucket{le="1"} 1', 'h_bucket{le="2"} 2', 'h_bucket{le="+Inf"} 3', 'h_sum 6', 'h_count 3'];
@@ -99,16 +99,16 @@ test('labels are escaped', () => {
   expect([...family.texts()].slice(1)).toEqual(['\nc{a="quote \\" backslash \\\\ line\\nend",b="q"} 1']);
 });
 
-test('a scrape of many series lets others have their turn', async () => {
+test('a large scrape yields to the event loop', async () => {
   const metrics = new Metrics({ processMetrics: false });
   for (let bucket = 0; bucket < 300; bucket++) metrics.requestEnded('Get', `b${bucket}`, 'ONE', 'OK', '', 1);
   let pauses = 0;
   const text = await metrics.text(async () => {
     pauses++;
-    // What happens meanwhile may be in it or not, and a distribution adds up all the same.
+    // The scrape may or may not include concurrent updates, but each histogram stays consistent.
     metrics.requestEnded('Get', 'b299', 'ONE', 'OK', '', 1);
   });
-  // A piece has 64 KiB, and the last line of a series.
+  // Each chunk is 64 KiB plus the rest of a series.
   expect(pauses).toBe(Math.floor(text.length / (64 * 1024 + 1_700)));
   const labels = 'method="Get",bucket="b299",level="ONE"';
   const count = new RegExp(`^kindred_request_seconds_count{${labels}} (\\d+)$`, 'm').exec(text)?.[1];
@@ -117,7 +117,7 @@ test('a scrape of many series lets others have their turn', async () => {
   expect(text).toContain(`kindred_request_seconds_sum{${labels}} ${count}\n`);
 });
 
-test('the HTTP port shows metrics, life and readiness, and nothing else', async () => {
+test('the HTTP port serves only metrics, liveness and readiness', async () => {
   let state: Readiness = { kind: 'unready', reason: 'storage is being opened' };
   const port = await http(() => state);
   const get = (path: string, method = 'GET') => fetch(`http://127.0.0.1:${port}${path}`, { method });
@@ -141,7 +141,7 @@ test('the HTTP port shows metrics, life and readiness, and nothing else', async 
   expect([post.status, post.headers.get('allow')]).toEqual([405, 'GET, HEAD']);
 });
 
-test('a scrape that fails answers 500, and the next one works', async () => {
+test('a failed scrape returns 500, and the next one succeeds', async () => {
   let fail = true;
   const metrics = { text: () => (fail ? Promise.reject(new Error('gauge broke')) : Promise.resolve('ok\n')) };
   const port = await startHttp({ metrics, readiness: ready }, { host: '127.0.0.1', port: 0 });
@@ -152,7 +152,7 @@ test('a scrape that fails answers 500, and the next one works', async () => {
   expect((await fetch(`http://127.0.0.1:${port.port}/metrics`)).status).toBe(200);
 });
 
-test('headers are bounded', async () => {
+test('limits the header size', async () => {
   const port = await http(ready);
   const status = await new Promise((resolve, reject) => {
     request(
@@ -168,7 +168,7 @@ test('headers are bounded', async () => {
   expect(status).toBe(431);
 });
 
-test('a port in use is an error with its code', async () => {
+test('rejects with the error code if the port is in use', async () => {
   const holder = createServer();
   await new Promise<void>((resolve) => holder.listen(0, '127.0.0.1', resolve));
   const { port } = holder.address() as { port: number };
@@ -184,7 +184,7 @@ test('a port in use is an error with its code', async () => {
   }
 });
 
-test('log lines are JSON with the node, the level by name and the cause of an error', () => {
+test('JSON lines include the node, the level name and the cause of an error', () => {
   const lines: string[] = [];
   const log = createLogger(
     { level: 'info', format: 'json' },
@@ -210,7 +210,7 @@ test('pretty lines are one line with the node and the fields', () => {
   );
   log.warn({ peer: 'n2' }, 'peer is silent');
   expect(lines.join('')).toMatch(/^\[\d\d:\d\d:\d\d\.\d{3}\] WARN: n1: peer is silent \{"peer":"n2"\}\n$/);
-  silentLogger().fatal('nobody hears');
+  silentLogger().fatal('not logged');
 });
 
 test('a reader can return its labeled values as pairs or as an object', async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { SiblingAlarm } from './sibling-alarm.ts';
 
-test('every read and write is counted, and one line in ten seconds names a key of the bucket', () => {
+test('counts every operation, and logs one key per bucket every ten seconds', () => {
   let nowMs = 0;
   const counted: string[] = [];
   const lines: string[] = [];

@@ -1,16 +1,14 @@
-/** Says when keys gather siblings: a count for the metrics, and a line in the log now and then, which names the key. */
+/** Counts operations on keys with many siblings, and periodically logs one of those keys. */
 
 import { LogThrottle } from './log-throttle.ts';
 
-/** What the alarm needs. */
 export interface SiblingAlarmDependencies {
   readonly monotonicMs: () => number;
-  /** Counts one read or write of such a key. */
   readonly count: (bucket: string) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-/** One line per bucket in this time: a hot key would fill the log. */
+/** Log at most once per bucket in this interval, so that a hot key can't flood the log. */
 const quietMs = 10_000;
 
 export class SiblingAlarm {
@@ -21,7 +19,7 @@ export class SiblingAlarm {
     this.#deps = dependencies;
   }
 
-  /** A read or a write met `siblings` versions of the key, as many as its bucket warns of or more. */
+  /** Called when a read or write finds at least `siblings_warn` siblings. */
   noticed(bucket: string, recordKey: Uint8Array, siblings: number, siblingsMax: number): void {
     const { monotonicMs, count, warn } = this.#deps;
     count(bucket);
@@ -29,7 +27,7 @@ export class SiblingAlarm {
     const key = Buffer.from(recordKey.subarray(bucket.length + 1)).toString('base64');
     warn(
       { bucket, key, siblings },
-      `a key has ${siblings} siblings; at ${siblingsMax} writes that add one are refused. Merge them: kindred resolve --base64 ${key} --bucket ${bucket}`,
+      `a key has ${siblings} siblings; writes that would exceed ${siblingsMax} are rejected. Merge them: kindred resolve --base64 ${key} --bucket ${bucket}`,
     );
   }
 }

@@ -33,13 +33,16 @@ afterEach(() => {
 
 function open(
   files: CredentialFiles = credentials.files,
-  problemOf?: CertificatesOptions['problemOf'],
+  problemOf: CertificatesOptions['problemOf'] = () => undefined,
 ): Certificates {
   const log = createLogger(
     { level: 'info', format: 'json' },
     { node: 'n1', target: { write: (line) => lines.push(line) } },
   );
-  const certificates = new Certificates({ env: systemEnv(), log }, { files, reloadMs: 3_600_000, problemOf });
+  const certificates = new Certificates(
+    { env: systemEnv(), log },
+    { files, reloadMs: 3_600_000, problemOf, hasPeers: () => false },
+  );
   opened.push(certificates);
   return certificates;
 }
@@ -47,7 +50,7 @@ function open(
 const daysOf = (certificates: Certificates): [string, number][] =>
   certificates.daysLeft.map(([name, days]) => [name, Math.round(days)]);
 
-test('a new certificate is used, and listeners hear of it', async () => {
+test('loads a new certificate and notifies listeners', async () => {
   const certificates = open();
   let changes = 0;
   certificates.onChange(() => changes++);
@@ -62,10 +65,10 @@ test('a new certificate is used, and listeners hear of it', async () => {
   expect(changes).toBe(1);
   expect(daysOf(certificates)[0]).toEqual(['node', 100]);
   expect(certificates.current.context.cert).toBe(second.certificate);
-  expect(lines.join()).toMatch(/new certificates are in use, until 20/);
+  expect(lines.join()).toMatch(/loaded new certificates, valid until 20/);
 });
 
-test('a link above the files is switched, as Kubernetes does', async () => {
+test('follows a swapped parent symlink, as Kubernetes uses', async () => {
   const { folder } = credentials;
   const versions = [first, second].map((pair, index) => {
     const version = join(folder, `..${index}`);
@@ -86,21 +89,21 @@ test('a link above the files is switched, as Kubernetes does', async () => {
   expect(certificates.current.context.cert).toBe(second.certificate);
 });
 
-test('files that cannot be used change nothing, and people hear of it once', async () => {
+test('ignores unusable files and reports them once', async () => {
   const { files } = credentials;
   const certificates = open();
   const broken: [() => void, RegExp][] = [
     [() => writeFileSync(files.key, second.key), /tls\.key does not belong to .*tls\.crt/],
     [
       () => writeFileSync(files.certificate, second.certificate.slice(0, 300)),
-      /tls\.crt is damaged or was not written/,
+      /tls\.crt is corrupt or was not written/,
     ],
-    [() => writeFileSync(files.certificate, ''), /tls\.crt holds no certificate/],
-    [() => writeFileSync(files.key, 'x'), /tls\.key holds no private key/],
+    [() => writeFileSync(files.certificate, ''), /tls\.crt contains no certificate/],
+    [() => writeFileSync(files.key, 'x'), /tls\.key contains no private key/],
     [
       () =>
         writeFileSync(files.ca as string, `${authority.certificate}${authority.certificate.slice(0, 99)}`),
-      /ca\.crt is damaged/,
+      /ca\.crt is corrupt/,
     ],
     [() => unlinkSync(files.key), /ENOENT.*tls\.key/],
   ];
@@ -110,7 +113,7 @@ test('files that cannot be used change nothing, and people hear of it once', asy
     expect(certificates.alarms).toEqual([]);
     lines.length = 0;
     corruption();
-    // Somebody may still be writing.
+    // The files may still be partially written.
     await certificates.look();
     expect(lines).toEqual([]);
     for (let looks = 0; looks < 3; looks++) await certificates.look();
@@ -121,7 +124,7 @@ test('files that cannot be used change nothing, and people hear of it once', asy
   }
 });
 
-test('a certificate that is not valid takes the place of none that is', async () => {
+test('an invalid certificate never replaces a valid one', async () => {
   const certificates = open();
   credentials.write(await authority.issue('node', 'n1', { from: -10, until: -1 }));
   for (let looks = 0; looks < 2; looks++) await certificates.look();
@@ -129,7 +132,7 @@ test('a certificate that is not valid takes the place of none that is', async ()
   expect(certificates.alarms).toEqual([expect.stringMatching(/has expired or is not valid yet/)]);
 });
 
-test('a node does not take the certificate of another one', async () => {
+test('rejects the certificate of another node', async () => {
   const names = { template: 'kindred://{cluster}/node/{id}', cluster: 'test' };
   const certificates = open(credentials.files, (bearer) => impostorProblem(bearer, 'n1', names));
   const other = await authority.issue('node', 'n2');
@@ -138,7 +141,7 @@ test('a node does not take the certificate of another one', async () => {
   expect(certificates.current.context.cert).toBe(first.certificate);
   expect(certificates.alarms).toEqual([
     expect.stringMatching(
-      /tls\.crt: the certificate names .*node\/n2.* and not "kindred:\/\/test\/node\/n1"/,
+      /tls\.crt: the certificate names .*node\/n2.* instead of "kindred:\/\/test\/node\/n1"/,
     ),
   ]);
   credentials.write(second);
@@ -147,26 +150,28 @@ test('a node does not take the certificate of another one', async () => {
   expect(certificates.alarms).toEqual([]);
 });
 
-test('a node that starts with the certificate of a client says that others will refuse it', async () => {
+test('warns at startup that peers will reject a client certificate', async () => {
   credentials.write(await authority.issue('client', 'alice'));
   const names = { template: 'kindred://{cluster}/node/{id}', cluster: 'test' };
   open(credentials.files, (bearer) => impostorProblem(bearer, 'n1', names));
-  expect(lines.join('')).toMatch(/other nodes will not accept .* that of the client \\"alice\\"/);
+  expect(lines.join('')).toMatch(/other nodes will reject .* belongs to the client \\"alice\\"/);
 });
 
-test('alarms before and after the end', async () => {
+test('raises alarms before and after expiry', async () => {
   credentials.write(await authority.issue('node', 'n1', { from: -300, until: 13 }));
   expect(open().alarms).toEqual([
     expect.stringMatching(/^the certificate of this node expires on 20.*: renew it$/),
   ]);
   credentials.write(await authority.issue('node', 'n1', { from: -10, until: -1 }));
-  expect(open().alarms).toEqual(['the certificate of this node has expired: nobody accepts it']);
-  // Programs renew certificates of a day.
+  expect(open().alarms).toEqual([
+    'the certificate of this node has expired: clients and peers will reject it',
+  ]);
+  // One-day certificates are renewed automatically.
   credentials.write(await authority.issue('node', 'n1', { from: -0.5, until: 0.5 }));
   expect(open().alarms).toEqual([]);
 });
 
-test('a node does not start with files that cannot be used', () => {
+test('fails to start with unusable files', () => {
   writeFileSync(credentials.files.key, second.key);
-  expect(() => open()).toThrow(/configuration refused:\n {2}tls: .*tls\.key does not belong/);
+  expect(() => open()).toThrow(/invalid configuration:\n {2}tls: .*tls\.key does not belong/);
 });

@@ -1,6 +1,6 @@
 /**
- * The certificates that a node uses now. It looks at the files again and again, instead of waiting for events of the file system, because
- * Kubernetes switches a symbolic link above them and network file systems tell nothing. Connections that are open go on as they began.
+ * Holds a node's current certificates and reloads them. It polls the files instead of watching them, because Kubernetes swaps a
+ * parent symlink and network file systems send no events. A reload doesn't affect open connections.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -28,11 +28,10 @@ export interface CertificatesDependencies {
 
 export interface CertificatesOptions {
   readonly files: CredentialFiles;
-  /** How often the files are looked at. */
   readonly reloadMs: number;
-  /** Says why other nodes would not accept the bearer of a certificate as this node. */
+  /** Returns the reason that peers would reject the certificate's name for this node, if any. */
   readonly problemOf?: ((bearer: Caller) => string | undefined) | undefined;
-  /** Whether other nodes have to accept the certificate. Default: no. A single node may use a server-only certificate. */
+  /** Returns true if peers must accept the certificate. A single node may use a server-only certificate. */
   readonly hasPeers?: (() => boolean) | undefined;
 }
 
@@ -44,7 +43,7 @@ export class Certificates implements BackgroundService {
   readonly #listeners: (() => void)[] = [];
   #texts: CredentialTexts;
   #current: Credentials;
-  /** What the last look found, if it could not be used. */
+  /** The file contents or read error from the last poll, if that poll failed. */
   #rejected: string | undefined;
   #problem: string | undefined;
   /** The credentials that passed the test handshake most recently. */
@@ -54,7 +53,7 @@ export class Certificates implements BackgroundService {
   #loggedAlarms: readonly string[] = [];
   #isLooking = false;
 
-  /** Throws ConfigError when the files cannot be used. */
+  /** Throws ConfigError if the files are invalid. */
   constructor({ env, log }: CertificatesDependencies, options: CertificatesOptions) {
     const { files, reloadMs, problemOf } = options;
     this.#env = env;
@@ -69,8 +68,7 @@ export class Certificates implements BackgroundService {
       throw new ConfigError([`tls: ${(cause as Error).message}`], { cause });
     }
     const problem = problemOf?.(this.#current.bearer);
-    if (problem !== undefined)
-      log.warn(`other nodes will not accept the certificate of this node: ${problem}`);
+    if (problem !== undefined) log.warn(`other nodes will reject this node's certificate: ${problem}`);
     this.#timer = env.timers.every(reloadMs, () => void this.look());
     void this.#checkCurrent();
   }
@@ -79,7 +77,6 @@ export class Certificates implements BackgroundService {
     return this.#current;
   }
 
-  /** Calls back whenever other certificates are in use. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -93,7 +90,6 @@ export class Certificates implements BackgroundService {
     return [...days];
   }
 
-  /** What needs attention, a sentence each. */
   get alarms(): readonly string[] {
     const unused = this.#problem === undefined ? [] : [`new certificates are not used: ${this.#problem}`];
     return [...this.#currentAlarms, ...unused];
@@ -104,7 +100,7 @@ export class Certificates implements BackgroundService {
     return [...alarms, this.#rejection].filter((alarm) => alarm !== undefined);
   }
 
-  /** Reads the files, and uses what is new in them. If it is not usable, the node keeps what it has. */
+  /** Reloads the files. Keeps the current certificates if the new ones are unusable. */
   async look(): Promise<void> {
     if (this.#isLooking) return;
     this.#isLooking = true;
@@ -149,7 +145,7 @@ export class Certificates implements BackgroundService {
     this.#rejected = undefined;
     this.#problem = undefined;
     for (const listener of this.#listeners) listener();
-    this.#log.info(`new certificates are in use, until ${dayText(credentials.chain[0].life)}`);
+    this.#log.info(`loaded new certificates, valid until ${dayText(credentials.chain[0].life)}`);
   }
 
   /** Returns a problem that the new credentials have and the current ones don't. */
@@ -177,7 +173,7 @@ export class Certificates implements BackgroundService {
     return chain.find(({ life }) => !isValidAt(life, this.#nowMs));
   }
 
-  /** Why nodes that trust the same authorities as this node would reject the certificate. */
+  /** Returns the reason that a peer with the same CAs would reject the certificate, if any. */
   async #rejectionOf({ context }: Credentials): Promise<string | undefined> {
     const code = await mutualHandshakeError(context);
     if (code === undefined) return undefined;
@@ -211,13 +207,13 @@ export class Certificates implements BackgroundService {
     this.#loggedAlarms = alarms;
   }
 
-  /** Somebody may be writing the files at this moment, so people hear of a problem only when it is found twice. */
+  /** Reports a problem only after two consecutive polls find it, because the files may be partially written. */
   #reject(found: string, problem: string): void {
     const isNew = this.#rejected !== found;
     this.#rejected = found;
     if (isNew || this.#problem === problem) return;
     this.#problem = problem;
-    this.#log.error(`new certificates are not used, and those before stay: ${problem}`);
+    this.#log.error(`new certificates are not used, so the previous ones stay active: ${problem}`);
   }
 
   get #nowMs(): number {
@@ -232,7 +228,7 @@ function nameOf({ role, subject }: ChainLink): string {
 
 function lifeAlarm(what: string, life: Life, nowMs: number): string | undefined {
   if (life.notBeforeMs > nowMs) return `${what} is not valid yet: compare the clocks`;
-  if (life.notAfterMs < nowMs) return `${what} has expired: nobody accepts it`;
+  if (life.notAfterMs < nowMs) return `${what} has expired: clients and peers will reject it`;
   if (!isOverdue(life, nowMs)) return undefined;
   return `${what} expires on ${dayText(life)}: renew it`;
 }

@@ -1,9 +1,7 @@
-/** Remembers who is at the other end of a connection. */
-
 import type { Socket } from 'node:net';
 import type { Caller } from '../core/tls/caller.ts';
 
-/** A property, and not an entry of a map, because node:http2 shows its sockets only through a proxy. */
+/** A property instead of a WeakMap entry, because node:http2 exposes its sockets only through a proxy. */
 const callerMark = Symbol('caller');
 type Marked = Socket & { [callerMark]?: Caller };
 
@@ -11,7 +9,7 @@ export function markCaller(socket: Socket, caller: Caller): void {
   (socket as Marked)[callerMark] = caller;
 }
 
-/** Who is at the other end of an HTTP/2 connection. `undefined`: nobody has shown a certificate. */
+/** Returns the subject of an HTTP/2 connection's client certificate, if it presented one. */
 export function callerAt(connection: object): Caller | undefined {
   return (connection as { readonly socket?: Marked }).socket?.[callerMark];
 }

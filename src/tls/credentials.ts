@@ -1,4 +1,4 @@
-/** What a node shows others and whom it trusts: a certificate, its key, and the authorities, read from PEM files and checked together. */
+/** Parses a node's certificate, private key and trusted CAs, and validates them together. */
 
 import { constants, type X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
@@ -6,30 +6,27 @@ import { type Caller, callerOf } from '../core/tls/caller.ts';
 import type { Life } from '../core/tls/certificate-life.ts';
 import { certificatesIn, checkPrivateKey, normalizePem } from './pem.ts';
 
-/** Paths of the files. */
 export interface CredentialFiles {
-  /** The certificate of this node, and those between it and the authority. */
+  /** The node's certificate, followed by any intermediates. */
   readonly certificate: string;
   readonly key: string;
-  /** Authorities of the certificates that others show. */
+  /** The CAs that clients and peers are verified against. */
   readonly ca: string | undefined;
 }
 
-/** The files as they were read. */
+/** The contents of the files. */
 export type CredentialTexts = CredentialFiles;
 
 export interface Credentials {
-  /** For everything in `node:tls` that takes a certificate. */
   readonly context: SecureContextOptions;
   /** The node's own certificate, followed by each issuer that the files contain. */
   readonly chain: readonly [ChainLink, ...ChainLink[]];
-  /** Whom the certificate names. */
+  /** The certificate's subject. */
   readonly bearer: Caller;
   /** False if the extended key usage of the certificate rules out TLS servers. */
   readonly allowsServerAuth: boolean;
 }
 
-/** One certificate in the chain of a node. */
 export interface ChainLink {
   /** An `intermediate` comes from the certificate file, and an `authority` comes from the CA file. */
   readonly role: 'node' | 'intermediate' | 'authority';
@@ -39,7 +36,7 @@ export interface ChainLink {
 
 const serverAuthOid = '1.3.6.1.5.5.7.3.1';
 
-/** TLS 1.2 with what HTTP/2 allows (RFC 9113, 9.2.2), and TLS 1.3. */
+/** Allows TLS 1.3, and TLS 1.2 with the ciphers that HTTP/2 permits (RFC 9113, 9.2.2). */
 const rules: SecureContextOptions = {
   minVersion: 'TLSv1.2',
   // Vault and cert-manager often provide only the issuing CA, without its root.
@@ -55,11 +52,11 @@ const rules: SecureContextOptions = {
     'ECDHE-ECDSA-CHACHA20-POLY1305',
     'ECDHE-RSA-CHACHA20-POLY1305',
   ].join(':'),
-  // A session that is taken up again shows no certificate, so it would outlive the authority that vouched for its client.
+  // A resumed session skips certificate verification, so it could outlive the CA that signed the client's certificate.
   secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
 };
 
-/** Checks the texts and puts them together. Throws an Error that names the file and says what is wrong with it. */
+/** Throws an error that names the file if the credentials are invalid. */
 export function credentialsOf(texts: CredentialTexts, files: CredentialFiles): Credentials {
   const cert = normalizePem(texts.certificate);
   const key = normalizePem(texts.key);

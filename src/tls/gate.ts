@@ -1,9 +1,9 @@
 /**
- * Finds out what a new connection speaks and who is at its other end, before anything else reads from it. The first byte tells a TLS
- * handshake (22: RFC 8446, 5.1) from plain text, so one port can take both while a cluster moves from one to the other.
+ * Detects the protocol of a new connection and authenticates it before anything else reads from it. The first byte distinguishes a
+ * TLS handshake (22, see RFC 8446, 5.1) from plaintext, so one port can accept both during a migration.
  *
- * A connection that must not go on is not cut off: whoever speaks the protocol of the port tells it why. Otherwise a client would see a
- * broken connection and nothing else.
+ * A rejected connection is still passed to the port's protocol handler, so that the client gets an error message instead of a
+ * reset.
  */
 
 import type { Socket } from 'node:net';
@@ -21,24 +21,27 @@ import { setServerContext } from './tls-server.ts';
 export type Requirement = 'off' | 'optional' | 'required';
 
 export interface GateOptions {
-  /** `optional`: plain text is fine as well. */
+  /** `optional` also accepts plaintext. */
   readonly tls: Exclude<Requirement, 'off'>;
-  /** Certificates of the others. */
+  /** Whether the remote side must present a certificate. */
   readonly certificates: Requirement;
-  /** Says why the bearer of a good certificate must not come in all the same. */
+  /** Returns a reason to reject a caller even though its certificate is valid. */
   readonly problemOf?: (caller: Caller) => string | undefined;
-  /** What plain text, and a connection without a certificate, are told to do. */
+  /** The advice to include in each kind of rejection. */
   readonly advice: { readonly plainText: string; readonly noCertificate: string };
-  /** What is spoken inside of TLS (ALPN, RFC 7301). */
+  /** The ALPN protocol (RFC 7301). */
   readonly protocol: 'h2' | 'http/1.1';
-  /** The port answers some requests of strangers, so it reports by itself what it has refused. Default: every stranger is reported. */
+  /**
+   * True if the port serves some unauthenticated requests, and therefore reports rejections itself. By default, the gate reports
+   * them.
+   */
   readonly servesStrangers?: boolean;
   /**
-   * Connections that have not finished their handshake, and those that were refused. Beyond it one of them is closed: the oldest that was
-   * refused, or else the oldest handshake. So nobody can keep others out by waiting.
+   * The limit on pending handshakes plus rejected connections. At the limit, the gate closes the oldest rejected connection, or
+   * else the oldest handshake, so idle connections can't lock out clients.
    */
   readonly handshakesMax: number;
-  /** A handshake takes at most so long, from the connection on. A connection that was refused ends after the same time. */
+  /** The handshake timeout, measured from accept. A rejected connection is closed after the same delay. */
   readonly handshakeMsMax: number;
 }
 
@@ -46,11 +49,14 @@ export interface GateDependencies {
   readonly env: Env;
   readonly log: Logger;
   readonly certificates: Certificates;
-  /** Counts a connection that did not get in. */
+  /** Counts a rejected connection. */
   readonly refused: (reason: string) => void;
 }
 
-/** Takes a connection over. `problem`: why nothing but this may be said to it. `report` counts and logs that it was said. */
+/**
+ * Takes over a connection. If `problem` is set, the handler must only respond with that error. `report` counts and logs the
+ * rejection.
+ */
 export type Enter = (socket: Socket, problem: string | undefined, report?: () => void) => void;
 
 interface Arrival {
@@ -60,25 +66,24 @@ interface Arrival {
 }
 
 const handshakeByte = 22;
-/** A client that hangs up in so many handshakes in a row has a reason. Fewer may come from a program that has just ended. */
+/** Warn after this many consecutive aborted handshakes. Fewer may just mean that a client exited. */
 const leavesMin = 3;
 const leaversMax = 1000;
-/** The same warning comes at most this often. */
 const warningEveryMs = 60_000;
 
 export class Gate {
   readonly #deps: GateDependencies;
   readonly #options: GateOptions;
-  /** Never listens. It gets connections whose first byte is that of a handshake. */
+  /** Never listens. It is handed the connections that start with a TLS handshake. */
   readonly #server: Server;
-  /** By the other side's address and port, which is all that the sockets below and inside of TLS have in common. */
+  /** Keyed by remote address and port, which is all that a raw socket and its TLS socket share. */
   readonly #arrivals = new Map<string, Arrival>();
-  /** They may hear why they were refused. */
+  /** Rejected connections that are still open to receive the error. */
   readonly #strangers = new Set<Socket>();
-  /** Those whose first record has not come. They are the first to go. */
+  /** Connections that haven't sent their first TLS record. They are evicted before other handshakes. */
   readonly #silent = new Set<string>();
   readonly #throttle = new LogThrottle(warningEveryMs);
-  /** How many handshakes in a row an address has left in the middle. */
+  /** The number of consecutive aborted handshakes per address. */
   readonly #leaves = new Map<string, number>();
 
   constructor(dependencies: GateDependencies, options: GateOptions) {
@@ -96,7 +101,7 @@ export class Gate {
     certificates.onChange(() => setServerContext(this.#server, certificates.current.context));
   }
 
-  /** Connections whose handshake has not ended. */
+  /** The number of pending handshakes. */
   get handshakes(): number {
     return this.#arrivals.size;
   }
@@ -104,7 +109,7 @@ export class Gate {
   admit(socket: Socket, enter: Enter): void {
     const name = nameOf(socket);
     if (name === undefined) {
-      socket.destroy(); // it is gone already
+      socket.destroy(); // already disconnected
       return;
     }
     if (this.#arrivals.size + this.#strangers.size >= this.#options.handshakesMax) this.#dropOldest();
@@ -132,7 +137,8 @@ export class Gate {
     if (arrival === undefined) return;
     if (this.#options.tls === 'optional') arrival.enter(socket, undefined);
     else {
-      const problem = `this port takes TLS only, and the connection is plain text: ${this.#options.advice.plainText}`;
+      // The CLI matches "takes TLS only" to add its own advice.
+      const problem = `this port takes TLS only, but the connection is plaintext: ${this.#options.advice.plainText}`;
       this.#reject(arrival, socket, 'plain-text', problem);
     }
   }
@@ -155,7 +161,7 @@ export class Gate {
       if (this.#options.certificates === 'optional') arrival.enter(socket, undefined);
       else {
         const { noCertificate } = this.#options.advice;
-        const problem = `this port asks for a certificate, and the connection has shown none: ${noCertificate}`;
+        const problem = `this port requires a client certificate, but none was presented: ${noCertificate}`;
         this.#reject(arrival, socket, 'no-certificate', problem);
       }
       return;
@@ -165,7 +171,7 @@ export class Gate {
       const problem = certificateProblem(code) ?? 'other';
       const nowMs = this.#deps.env.clock.wallMicros() / 1000;
       const text = problemText(problem, code, lifeOf(certificate), nowMs);
-      this.#reject(arrival, socket, problem, `the certificate that the connection has shown ${text}`);
+      this.#reject(arrival, socket, problem, `the presented certificate ${text}`);
       return;
     }
     const { CN: commonName } = socket.getPeerCertificate().subject;
@@ -179,40 +185,40 @@ export class Gate {
     arrival.enter(socket, undefined);
   }
 
-  /** Many TLS libraries only hang up when they do not accept a certificate. */
+  /** Records an aborted handshake. Many TLS libraries simply disconnect if they don't trust a certificate. */
   #left(socket: Socket): void {
     const from = String(socket.remoteAddress);
     const leaves = (this.#leaves.get(from) ?? 0) + 1;
     if (this.#leaves.size >= leaversMax) this.#leaves.clear();
     this.#leaves.set(from, leaves);
     if (leaves < leavesMin) return;
-    const reason = 'most often the client does not trust the certificate of this node';
+    const reason = 'the client probably does not trust the certificate of this node';
     this.#warn(
       'left',
       socket,
-      `${leaves} connections in a row ended in the middle of their TLS handshake: ${reason}`,
+      `${leaves} consecutive connections closed during the TLS handshake: ${reason}`,
     );
   }
 
-  /** The handshake failed. Most often the other side does not trust this node's certificate. */
+  /** Handles a failed handshake, which usually means that the client doesn't trust this node's certificate. */
   #broken(error: Error, socket: TLSSocket): void {
     const { code } = error as NodeJS.ErrnoException;
-    // Probes and port scanners leave in the middle.
+    // Health checks and port scanners disconnect mid-handshake.
     if (code === 'ECONNRESET' || code === undefined) return;
     const name = nameOf(socket);
     if (name !== undefined) this.#leave(name);
     this.#deps.refused('handshake');
     const reason = /UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_UNKNOWN/.test(code)
-      ? 'it does not trust the certificate of this node'
+      ? 'the client does not trust the certificate of this node'
       : error.message.replace(/^.*:SSL routines:[^:]*:/, '').replace(/:[^:]*:\d+:.*$/s, '');
-    this.#warn(`handshake ${code}`, socket, `a connection was refused: ${reason}`);
+    this.#warn(`handshake ${code}`, socket, `a connection was rejected: ${reason}`);
     socket.destroy();
   }
 
   #reject({ enter }: Arrival, socket: Socket, reason: string, problem: string): void {
     const report = (): void => {
       this.#deps.refused(reason);
-      this.#warn(reason, socket, `a connection was refused: ${problem}`);
+      this.#warn(reason, socket, `a connection was rejected: ${problem}`);
     };
     if (this.#options.servesStrangers !== true) report();
     this.#strangers.add(socket);
@@ -236,7 +242,7 @@ export class Gate {
       stranger.destroy();
       return;
     }
-    // A connection that has sent part of a handshake is kept as long as there is one that has sent nothing.
+    // Evict connections that haven't started a handshake before those that have.
     const [silent] = this.#silent;
     const [oldest = ''] = silent === undefined ? this.#arrivals.keys() : [silent];
     const arrival = this.#leave(oldest);
@@ -245,7 +251,7 @@ export class Gate {
     arrival.socket.destroy();
   }
 
-  /** Ends the wait of a connection. With `socket` only if it is the one that waits under this name. */
+  /** Removes a pending connection. If `socket` is given, it must match the one registered under `name`. */
   #leave(name: string, socket?: Socket): Arrival | undefined {
     const arrival = this.#arrivals.get(name);
     if (arrival === undefined || (socket !== undefined && arrival.socket !== socket)) return undefined;
@@ -257,14 +263,14 @@ export class Gate {
 }
 
 /**
- * Calls back once the first byte tells what is spoken, and leaves everything to be read. A handshake must have sent its first record by
- * then: the state of TLS is a thousand times as large as the few bytes that hold back the rest.
+ * Detects the protocol without consuming any bytes. For TLS, waits for the whole first record, because TLS state takes a thousand
+ * times as much memory as the few bytes that a stalled client has sent.
  */
 function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): void {
   let bytes: Buffer = Buffer.alloc(0);
   const read = (): void => {
     const more = socket.read() as Buffer | null;
-    if (more === null) return; // nothing yet, or it ends without a word
+    if (more === null) return; // no data yet, or the connection closed
     bytes = bytes.length === 0 ? more : Buffer.concat([bytes, more]);
     const isHandshake = bytes[0] === handshakeByte;
     if (isHandshake && (bytes.length < recordHeadBytes || bytes.length < recordBytes(bytes))) return;
@@ -276,10 +282,10 @@ function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): v
 }
 
 const recordHeadBytes = 5;
-/** A longer record is a mistake, which TLS answers. */
+/** A longer record is invalid, and the TLS library will reject it. */
 const recordBytesMax = 16 * 1024;
 
-/** Length of the first record with its head (RFC 8446, 5.1). */
+/** Returns the length of the first record, including its header (RFC 8446, 5.1). */
 function recordBytes(bytes: Buffer): number {
   return Math.min(recordBytesMax, recordHeadBytes + bytes.readUInt16BE(3));
 }

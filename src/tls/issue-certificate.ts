@@ -1,9 +1,9 @@
 /**
- * Makes a certificate authority, and certificates that it signs (RFC 5280): ECDSA on P-256, which every TLS library takes. Only commands
- * that make certificates load this file, because the library behind it is large.
+ * Creates a CA and issues certificates (RFC 5280) with ECDSA P-256, which every TLS library supports. The X.509 library is large,
+ * so only the commands that create certificates load this file.
  */
 
-// The library asks for it, and must find it loaded.
+// @peculiar/x509 requires this import to come first.
 import 'reflect-metadata';
 import { createPrivateKey, KeyObject, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -36,7 +36,7 @@ export interface Validity {
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256' };
 const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' };
 
-/** Makes the authority of a cluster. The subject names the cluster and the day, so that people can tell an old authority from a new one. */
+/** Creates a cluster's CA. The subject includes the date, so that operators can tell an old CA from a new one. */
 export async function createAuthority(cluster: string, validity: Validity): Promise<KeyPair> {
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
   const day = validity.notBefore.toISOString().slice(0, 10);
@@ -54,12 +54,11 @@ export async function createAuthority(cluster: string, validity: Validity): Prom
   return pem(certificate, keys.privateKey);
 }
 
-/** The cluster that an authority was made for. */
 export function clusterOf(authority: KeyPair): string | undefined {
   return new X509Certificate(authority.certificate).subjectName.getField('O')[0];
 }
 
-/** Makes a certificate for `bearer`. `hosts` are the names and addresses under which clients reach a node. */
+/** `hosts` are the names and addresses that clients use to reach a node. */
 export async function issueCertificate(
   authority: KeyPair,
   bearer: Bearer,
@@ -68,7 +67,7 @@ export async function issueCertificate(
 ): Promise<KeyPair> {
   const issuer = new X509Certificate(authority.certificate);
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
-  // A node is a server for its clients, and a client of the other nodes.
+  // A node is both a server and, toward its peers, a client.
   const usages = [
     ExtendedKeyUsage.clientAuth,
     ...(bearer.kind === 'node' ? [ExtendedKeyUsage.serverAuth] : []),

@@ -22,13 +22,13 @@ export function certificatesIn(text: string, file: string): readonly [X509Certif
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   // An interrupted copy would otherwise silently drop some certificates.
   if (blocks.length !== text.split('-----BEGIN CERTIFICATE-----').length - 1) {
-    throw new Error(`${file} is damaged or was not written completely`);
+    throw new Error(`${file} is corrupt or was not written completely`);
   }
   if (blocks.length === 0) throw noCertificateError(text, file);
   try {
     return blocks.map((block) => new X509Certificate(block)) as [X509Certificate];
   } catch (cause) {
-    throw new Error(`${file} is damaged: ${(cause as Error).message}`, { cause });
+    throw new Error(`${file} is corrupt: ${(cause as Error).message}`, { cause });
   }
 }
 
@@ -61,12 +61,12 @@ function keyIn(text: string, file: string): KeyObject {
   try {
     return createPrivateKey(text);
   } catch (cause) {
-    throw new Error(`${file} holds no private key in PEM form${binaryAdvice(text, 'pkey')}`, { cause });
+    throw new Error(`${file} contains no private key in PEM format${binaryAdvice(text, 'pkey')}`, { cause });
   }
 }
 
 function noCertificateError(text: string, file: string): Error {
-  return new Error(`${file} holds no certificate in PEM form${binaryAdvice(text, 'x509')}`);
+  return new Error(`${file} contains no certificate in PEM format${binaryAdvice(text, 'x509')}`);
 }
 
 /** DER and PKCS #12 files begin with the tag of an ASN.1 sequence, which is also the character 0. */

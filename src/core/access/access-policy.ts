@@ -1,15 +1,15 @@
-/** Who may do what: a part of the cluster map, so it changes while the cluster runs and reaches every node. */
+/** The access policy. It is part of the cluster map, so changes reach every node at run time. */
 
 import type { Verb } from './permission.ts';
 
-/** `report`: nothing is refused, and nodes tell what would be. */
+/** In `report` mode, nodes allow every request and report those that `enforce` would reject. */
 export type AccessMode = 'open' | 'report' | 'enforce';
 
 export interface Grant {
   readonly verbs: readonly Verb[];
-  /** `*`: all buckets, and without a prefix also the cluster. */
+  /** `*` matches all buckets. Without a prefix, it also matches the cluster. */
   readonly bucket: string;
-  /** The first bytes of the keys that it is for, one character for each byte. Empty: all keys. */
+  /** The key prefix, with one character per byte. An empty prefix matches all keys. */
   readonly prefix: string;
 }
 
@@ -20,57 +20,52 @@ export interface Role {
 
 export interface Identity {
   readonly name: string;
-  /** The names of roles that there are. */
+  /** The names of existing roles. */
   readonly roles: readonly string[];
-  /** Names in certificates by which it is known, besides its own one. */
+  /** Additional certificate names that authenticate as this identity. */
   readonly certificates: readonly string[];
-  /** Missing: it may use as much as it wants. */
   readonly quota?: Quota;
 }
 
-/** What may be used in a second, of the whole cluster. What is missing has no bound. */
+/** Cluster-wide limits per second. A missing field means no limit. */
 export interface Quota {
   readonly operations?: number;
-  /** Of keys and values, read and written. */
+  /** Counts the keys and values that are read and written. */
   readonly bytes?: number;
 }
 
-/** Of all callers together. */
+/** Limits that all callers share. */
 export interface BucketQuota {
   readonly bucket: string;
   readonly quota: Quota;
-  /** About how many bytes the bucket may hold, each key counted once. Missing: no bound. */
+  /** The approximate storage limit, counting each key once. */
   readonly storedBytes?: number;
 }
 
 export interface AccessToken {
   /** 12 hexadecimal digits. */
   readonly id: string;
-  /** Whose it is. */
   readonly identity: string;
-  /** SHA-256 of the whole token in hexadecimal digits. The secret in it has 256 random bits, so no salt is needed. */
+  /** The hex SHA-256 of the whole token. Its secret has 256 random bits, so no salt is needed. */
   readonly hash: string;
-  /** Microseconds since 1970. */
+  /** In Unix microseconds. */
   readonly createdAt: number;
-  /** Missing: it does not expire. */
   readonly expiresAt?: number;
 }
 
-/** The names of its parts are stored, and may not change. */
+/** The field names are stored and must not change. */
 export interface AccessPolicy {
   readonly mode: AccessMode;
-  /** Without the built-in ones. This and the others are sorted by name or id. */
+  /** Excludes built-in roles. All lists are sorted by name or ID. */
   readonly roles: readonly Role[];
   readonly identities: readonly Identity[];
   readonly tokens: readonly AccessToken[];
-  /** Missing: no bucket has one. */
   readonly bucketQuotas?: readonly BucketQuota[];
 }
 
-/** Of a cluster that has never set up permissions. */
+/** The policy of a cluster that has never configured permissions. */
 export const openAccess: AccessPolicy = { mode: 'open', roles: [], identities: [], tokens: [] };
 
-/** The role that permits everything. */
 export const adminRole: Role = {
   name: 'admin',
   grants: [
@@ -82,5 +77,5 @@ export const adminRole: Role = {
   ],
 };
 
-/** The identity of callers who are not known. It has the roles that it is given, like any other. */
+/** The identity of unauthenticated callers. It can be given roles like any other identity. */
 export const anonymous = 'anonymous';

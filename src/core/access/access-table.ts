@@ -1,4 +1,4 @@
-/** An access policy, prepared for questions: who a certificate or a token stands for, and what an identity may do. */
+/** An access policy, indexed for looking up identities and their permissions. */
 
 import type { Caller } from '../tls/caller.ts';
 import {
@@ -15,7 +15,7 @@ export class AccessTable {
   readonly #clusterId: string;
   readonly #rights = new Map<string, Rights>();
   readonly #roles = new Map<string, readonly string[]>();
-  /** By the names that certificates carry. */
+  /** Maps certificate names to identities. */
   readonly #bearers = new Map<string, string>();
   readonly #tokens: ReadonlyMap<string, AccessToken>;
   readonly #quotas = new Map<string, Quota>();
@@ -35,7 +35,7 @@ export class AccessTable {
     this.#bucketQuotas = new Map(bucketQuotas.map(({ bucket, quota }) => [bucket, quota]));
   }
 
-  /** `undefined`: there is no such identity. */
+  /** Returns undefined if the identity doesn't exist. */
   rightsOf(identity: string): Rights | undefined {
     return this.#rights.get(identity);
   }
@@ -56,13 +56,13 @@ export class AccessTable {
     return this.#bucketQuotas.get(bucket);
   }
 
-  /** The identity that a certificate stands for. A certificate of a node stands for none, unless an identity names it. */
+  /** Returns the certificate's identity. A node certificate has none, unless an identity lists one of its names. */
   bearerOf({ commonName, names, bearer }: Caller): string | undefined {
     for (const name of [...names.uris, ...names.dns, commonName]) {
       const identity = this.#bearers.get(name);
       if (identity !== undefined) return identity;
     }
-    // Another cluster may have the same authority.
+    // Another cluster may use the same CA.
     if (bearer?.kind !== 'client' || bearer.cluster !== this.#clusterId) return undefined;
     return this.#rights.has(bearer.name) ? bearer.name : undefined;
   }

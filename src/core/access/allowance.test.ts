@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Allowance } from './allowance.ts';
 
-test('a second may be used at once, and then as much as comes', () => {
+test('allows a one-second burst, then the steady rate', () => {
   const allowance = new Allowance(10, 0);
   let used = 0;
   for (let nowMs = 0; nowMs < 10_000; nowMs++) {
@@ -13,7 +13,7 @@ test('a second may be used at once, and then as much as comes', () => {
   expect(used).toBeLessThanOrEqual(111);
 });
 
-test('whoever waits as long as told may go on', () => {
+test('allows a caller that has waited for the returned delay', () => {
   for (const perSecond of [0.3, 7, 1_000]) {
     const allowance = new Allowance(perSecond, 0);
     allowance.use(5 * perSecond + 1);
@@ -23,7 +23,7 @@ test('whoever waits as long as told may go on', () => {
   }
 });
 
-test('time that went by unused does not add up, and a clock that stands still gives nothing', () => {
+test('does not accumulate unused time, or refill while the clock is stopped', () => {
   const allowance = new Allowance(10, 0);
   expect(allowance.waitMs(10, 60_000)).toBe(0);
   allowance.use(10);

@@ -1,47 +1,45 @@
-/** What one caller may do, by the policy that is in force when it is asked: calls may last longer than a policy. */
+/** A caller's permissions. Each check uses the current policy, because a call can outlive a policy. */
 
 import type { Failure } from '../coordinator/failure.ts';
 import type { Caller } from '../tls/caller.ts';
 import type { AccessMode, AccessPolicy } from './access-policy.ts';
 import type { Target, Verb } from './permission.ts';
 
-/** How a caller shows who it is. */
 export interface ShownCredentials {
-  /** The header of this name. */
+  /** The `authorization` header. */
   readonly authorization: string | undefined;
-  /** What a verified certificate says. */
+  /** The subject of the verified client certificate. */
   readonly certificate: Caller | undefined;
-  /** The other end of the connection. */
+  /** The remote address. */
   readonly address: string | undefined;
 }
 
 export interface CallerRights {
-  /** Why the caller is refused before its request is read. `undefined`: it is not. */
+  /** Returns the reason to reject the caller before its request is read, if any. */
   objection(): Failure | undefined;
   /**
-   * Why the caller may not do this. `undefined`: it may. A long call asks again and again. It passes the same `reported` each time,
-   * which remembers what a policy that only reports has reported already.
+   * Returns the reason to deny the action, if any. A long-running call checks repeatedly and passes the same `reported` set each
+   * time, so that `report` mode reports each violation once.
    */
   refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined;
-  /** Like `refusal`, but nothing is reported. */
+  /** Like `refusal`, but doesn't report violations. */
   allows(verb: Verb | 'any', target: Target): boolean;
-  /** Begins an operation on a key of this bucket, or says why the caller has to wait: a quota is used up. */
+  /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. */
   begin(bucket: string): Failure | undefined;
-  /** Whether quotas need to know how many bytes operations move. */
+  /** True if quotas need byte counts for this caller. */
   readonly isCounted: boolean;
-  /** The operation has moved so many bytes of keys and values. */
+  /** Charges the bytes of an operation's keys and values to the quotas. */
   moved(bucket: string, bytes: number): void;
-  /** Whether the caller could still change permissions if this policy were enforced. */
+  /** Returns true if the caller could still change permissions under the policy `next`. */
   keepsAdministering(next: AccessPolicy): boolean;
-  /** Who the caller is, for the caller. */
   describe(): CallerDescription;
 }
 
 export interface CallerDescription {
-  /** Empty: nobody who is known. */
+  /** Empty if the caller isn't authenticated. */
   readonly identity: string;
   readonly roles: readonly string[];
   readonly mode: AccessMode;
-  /** Why the caller is not known. Empty: it is. */
+  /** The reason that authentication failed, or empty if it succeeded. */
   readonly problem: string;
 }

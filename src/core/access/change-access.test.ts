@@ -33,7 +33,7 @@ const before = policyAfter([
   token('a', 'alice'),
 ]);
 
-test('everything is sorted, and a change that was made already changes nothing', () => {
+test('keeps lists sorted, and changes are idempotent', () => {
   expect(before.identities.map(({ name }) => name)).toEqual(['alice', 'bob']);
   expect(before.tokens.map(({ identity: owner }) => owner)).toEqual(['alice', 'bob']);
   const again = [role('reader'), identity('alice'), token('a', 'alice', { createdAt: 2 })];
@@ -41,7 +41,7 @@ test('everything is sorted, and a change that was made already changes nothing',
   expect(policyAfter([{ kind: 'revoke-token', id: 'gone' }], before)).toEqual(before);
 });
 
-test('an identity goes with its tokens, and keeps them when it is replaced', () => {
+test('deleting an identity deletes its tokens, and replacing it keeps them', () => {
   expect(policyAfter([identity('bob')], before).tokens).toEqual(before.tokens);
   const after = policyAfter([{ kind: 'delete-identity', name: 'bob' }], before);
   expect(after.tokens.map(({ identity: owner }) => owner)).toEqual(['alice']);
@@ -49,29 +49,29 @@ test('an identity goes with its tokens, and keeps them when it is replaced', () 
 });
 
 test.each<[AccessChange, string]>([
-  [role('admin'), 'cannot change'],
-  [role('a b'), 'is no name of a role'],
-  [role('x', 'Carts'), 'and not for "Carts"'],
+  [role('admin'), 'cannot be changed'],
+  [role('a b'), 'invalid role name'],
+  [role('x', 'Carts'), 'invalid bucket "Carts"'],
   [
     { kind: 'role', role: { name: 'x', grants: [{ verbs: [], bucket: '*', prefix: '' }] } },
     'at least one verb',
   ],
   [{ kind: 'delete-role', name: 'reader' }, 'bob has the role reader'],
-  [{ kind: 'delete-role', name: 'admin' }, 'every cluster has the role'],
+  [{ kind: 'delete-role', name: 'admin' }, 'cannot be deleted'],
   [identity('x', ['writer']), 'there is no role writer'],
-  [identity('x y'), 'is no name of an identity'],
-  [identity('x', [], ['bob.example.com']), 'bob is known by one of these'],
-  [identity('x', [], ['']), 'has 1 to 256 characters'],
+  [identity('x y'), 'not a valid identity name'],
+  [identity('x', [], ['bob.example.com']), 'bob already uses'],
+  [identity('x', [], ['']), 'must have 1 to 256 characters'],
   [token('c', 'carol'), 'there is no identity carol'],
   [token('x', 'bob'), '12 hexadecimal digits'],
-  [token('c', 'bob', { hash: '' }), 'is a SHA-256'],
-  [token('a', 'bob'), 'there is another token'],
-])('%j is refused', (change, reason) => {
+  [token('c', 'bob', { hash: '' }), '32-byte SHA-256'],
+  [token('a', 'bob'), 'another token already has'],
+])('rejects %j', (change, reason) => {
   const changed = changeAccess(before, [role('other'), change]);
   expect(changed).toMatchObject({ kind: 'refused', reason: expect.stringContaining(reason) });
 });
 
-test('a policy has a bound, because every vote on a map carries it', () => {
+test('limits the size of a policy', () => {
   const many = Array.from({ length: 200 }, (_, index) =>
     identity(
       `${index}`,

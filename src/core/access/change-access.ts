@@ -1,4 +1,4 @@
-/** Changes of an access policy, with their limits. A change that was made already changes nothing, so it can be sent again. */
+/** Validates and applies changes to an access policy. Changes are idempotent, so they are safe to retry. */
 
 import { isBucketName } from '../layout/record-key.ts';
 import {
@@ -21,15 +21,15 @@ export type AccessChange =
   | { readonly kind: 'delete-identity'; readonly name: string }
   | { readonly kind: 'token'; readonly token: AccessToken }
   | { readonly kind: 'revoke-token'; readonly id: string }
-  /** Without any bound it takes the quota away. */
+  /** A quota without limits removes the bucket's quota. */
   | { readonly kind: 'bucket-quota'; readonly quota: BucketQuota };
 
 export type ChangedAccess =
   | { readonly kind: 'changed'; readonly policy: AccessPolicy }
-  /** The sentence says what is wrong, and what to do. `request`: it is wrong whatever the policy. */
+  /** `reason` includes advice. `cause` is `request` if the change is invalid under any policy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
 
-/** A map is sent to every node, and stored with every vote. In characters of its text. */
+/** In characters of JSON. The cluster map is sent to every node and stored with every vote. */
 const policyLengthMax = 512 * 1024;
 const grantsMax = 32;
 const rolesMax = 16;
@@ -37,7 +37,7 @@ const certificatesMax = 16;
 const prefixLengthMax = 1024;
 const certificateLengthMax = 256;
 
-/** All of the changes, or none. */
+/** Applies the changes atomically. */
 export function changeAccess(
   before: AccessPolicy | undefined,
   changes: readonly AccessChange[],
@@ -49,10 +49,7 @@ export function changeAccess(
     policy = changed.policy;
   }
   if (JSON.stringify(policy).length > policyLengthMax) {
-    return rejected(
-      'state',
-      'there are too many roles, identities and tokens: delete those that nobody needs',
-    );
+    return rejected('state', 'too many roles, identities and tokens: delete the unused ones');
   }
   return { kind: 'changed', policy };
 }
@@ -69,10 +66,10 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
     }
     case 'delete-role': {
       const { name } = change;
-      if (name === adminRole.name) return rejected('request', `every cluster has the role ${name}`);
+      if (name === adminRole.name) return rejected('request', `the built-in role ${name} cannot be deleted`);
       const holder = identities.find((identity) => identity.roles.includes(name));
       if (holder !== undefined)
-        return rejected('state', `${holder.name} has the role ${name}: give it others first`);
+        return rejected('state', `${holder.name} has the role ${name}: remove it from that identity first`);
       return changed({ ...policy, roles: roles.filter((role) => role.name !== name) });
     }
     case 'identity': {
@@ -92,7 +89,7 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
       return addToken(policy, change.token);
     case 'bucket-quota': {
       const { bucket, quota, storedBytes } = change.quota;
-      if (!isBucketName(bucket)) return rejected('request', `"${shortened(bucket)}" is no name of a bucket`);
+      if (!isBucketName(bucket)) return rejected('request', `invalid bucket name "${shortened(bucket)}"`);
       const others = policy.bucketQuotas?.filter((one) => one.bucket !== bucket) ?? [];
       const isBound = [quota.operations, quota.bytes, storedBytes].some((bound) => bound !== undefined);
       const bucketQuotas = isBound ? withItem(others, change.quota, (one) => one.bucket) : others;
@@ -106,8 +103,9 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
 function addToken(policy: AccessPolicy, token: AccessToken): ChangedAccess {
   const { id, identity, hash } = token;
   if (!/^[0-9a-f]{12}$/.test(id))
-    return rejected('request', `the id of a token has 12 hexadecimal digits, and not "${shortened(id)}"`);
-  if (!/^[0-9a-f]{64}$/.test(hash)) return rejected('request', 'the hash of a token is a SHA-256: 32 bytes');
+    return rejected('request', `invalid token ID "${shortened(id)}": must be 12 hexadecimal digits`);
+  if (!/^[0-9a-f]{64}$/.test(hash))
+    return rejected('request', 'the token hash must be a 32-byte SHA-256 digest');
   if (policy.identities.every(({ name }) => name !== identity)) {
     const reason = `there is no identity ${shortened(identity)}: create it with "kindred access identity"`;
     return rejected('state', reason);
@@ -115,25 +113,25 @@ function addToken(policy: AccessPolicy, token: AccessToken): ChangedAccess {
   const known = policy.tokens.find((one) => one.id === id);
   if (known !== undefined) {
     if (known.hash === hash && known.identity === identity) return changed(policy);
-    return rejected('state', `there is another token ${id}: create a new one`);
+    return rejected('state', `another token already has the ID ${id}: create a new token`);
   }
   return changed({ ...policy, tokens: withItem(policy.tokens, token, (one) => one.id) });
 }
 
 function roleProblem({ name, grants }: Role): string | undefined {
-  if (name === adminRole.name)
-    return `the role ${name} permits everything, and cannot change: name another one`;
+  if (name === adminRole.name) return `the built-in role ${name} cannot be changed: choose another name`;
   if (!/^[a-zA-Z0-9_.-]{1,64}$/.test(name))
-    return `"${shortened(name)}" is no name of a role: 1 to 64 of a-z, A-Z, 0-9, _, . and -`;
-  if (grants.length > grantsMax) return `a role has at most ${grantsMax} grants, and not ${grants.length}`;
+    return `invalid role name "${shortened(name)}": must be 1 to 64 of a-z, A-Z, 0-9, _, . and -`;
+  if (grants.length > grantsMax)
+    return `a role can have at most ${grantsMax} grants, but this one has ${grants.length}`;
   return grants.map(grantProblem).find((problem) => problem !== undefined);
 }
 
 function grantProblem({ verbs, bucket, prefix }: Grant): string | undefined {
-  if (verbs.length === 0) return 'a grant names at least one verb';
+  if (verbs.length === 0) return 'a grant must have at least one verb';
   if (bucket !== '*' && !isBucketName(bucket))
-    return `a grant is for a bucket, or for all with "*", and not for "${shortened(bucket)}"`;
-  return prefix.length > prefixLengthMax ? `a prefix has at most ${prefixLengthMax} bytes` : undefined;
+    return `invalid bucket "${shortened(bucket)}" in a grant: must be a bucket name, or "*" for all buckets`;
+  return prefix.length > prefixLengthMax ? `a prefix can have at most ${prefixLengthMax} bytes` : undefined;
 }
 
 function identityProblem(
@@ -141,30 +139,30 @@ function identityProblem(
   { name, roles, certificates }: Identity,
 ): ChangedAccess | undefined {
   if (!/^[!-~]{1,128}$/.test(name)) {
-    const what = 'is no name of an identity: 1 to 128 printable ASCII characters without spaces';
+    const what = 'is not a valid identity name: use 1 to 128 printable ASCII characters without spaces';
     return rejected('request', `"${shortened(name)}" ${what}`);
   }
   if (roles.length > rolesMax || certificates.length > certificatesMax)
     return rejected(
       'request',
-      `an identity has at most ${rolesMax} roles and ${certificatesMax} certificates`,
+      `an identity can have at most ${rolesMax} roles and ${certificatesMax} certificates`,
     );
   if (certificates.some((text) => text === '' || text.length > certificateLengthMax))
-    return rejected('request', `a name in a certificate has 1 to ${certificateLengthMax} characters`);
+    return rejected('request', `a certificate name must have 1 to ${certificateLengthMax} characters`);
   const missing = roles.find((role) => role !== adminRole.name && known.every((one) => one.name !== role));
   if (missing !== undefined)
     return rejected('state', `there is no role ${shortened(missing)}: create it with "kindred access role"`);
   const other = identities.find(
     (one) => one.name !== name && one.certificates.some((text) => certificates.includes(text)),
   );
-  return other && rejected('state', `${other.name} is known by one of these certificates already`);
+  return other && rejected('state', `${other.name} already uses one of these certificate names`);
 }
 
 function nameOf({ name }: { readonly name: string }): string {
   return name;
 }
 
-/** In place of the item with the same id, or where it belongs in the order of ids: so the same policy is always the same text. */
+/** Inserts or replaces an item, keeping the list sorted by ID so that equal policies serialize identically. */
 function withItem<Item>(items: readonly Item[], item: Item, idOf: (item: Item) => string): readonly Item[] {
   const id = idOf(item);
   const found = items.findIndex((one) => idOf(one) >= id);
@@ -173,7 +171,7 @@ function withItem<Item>(items: readonly Item[], item: Item, idOf: (item: Item) =
   return items.toSpliced(at, next !== undefined && idOf(next) === id ? 1 : 0, item);
 }
 
-/** What somebody sent may have any length. */
+/** Truncates client input for use in a message. */
 function shortened(text: string): string {
   return text.length <= 128 ? text : `${text.slice(0, 128)}...`;
 }

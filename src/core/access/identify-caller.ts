@@ -1,6 +1,6 @@
 /**
- * Who a caller is. A token counts before a certificate, because it belongs to the call and not to the connection. A caller whose token is
- * wrong is not known, whatever certificate it has.
+ * Authenticates callers. A token takes precedence over a certificate, because it belongs to the call and not to the connection. An
+ * invalid token fails authentication regardless of the certificate.
  */
 
 import type { Failure } from '../coordinator/failure.ts';
@@ -11,7 +11,7 @@ import type { ShownCredentials } from './caller-rights.ts';
 import { permissionText, type Target, type Verb } from './permission.ts';
 import type { Rights } from './rights.ts';
 
-/** `untilMicros`: when this has to be found out anew. */
+/** The result is valid until `untilMicros`. */
 export type IdentifiedCaller =
   | {
       readonly kind: 'known';
@@ -23,23 +23,26 @@ export type IdentifiedCaller =
       readonly kind: 'unknown';
       readonly problem: string;
       readonly untilMicros: number;
-      /** The caller may be known after this time. Missing: the next call with the same credentials is refused as well. */
+      /** Set if the failure is temporary. Otherwise a retry with the same credentials also fails. */
       readonly retryAfterMs?: number;
     };
 
-/** What was found out about a token of another issuer. `untilMicros`: when to check it again. */
+/** The result of verifying an identity provider's token. It is valid until `untilMicros`. */
 export type VerifiedToken =
   | { readonly kind: 'valid'; readonly identity: string; readonly untilMicros: number }
   | { readonly kind: 'invalid'; readonly problem: string; readonly untilMicros: number }
   /** The node lacks the token's key and can't reach the issuer. Another node may have the key. */
   | { readonly kind: 'keys-unavailable'; readonly untilMicros: number };
 
-/** How tokens are checked, which takes cryptography. */
+/** The cryptographic checks, which are injected into core. */
 export interface TokenChecks {
-  /** The id in a token of the cluster. `undefined`: it is none. */
+  /** Returns the ID of a cluster-issued token, or undefined for any other string. */
   readonly idOf: (token: string) => string | undefined;
   readonly isSame: (token: string, stored: AccessToken) => boolean;
-  /** Missing: the node takes no tokens of others. Answers `undefined` for a token that was not checked. */
+  /**
+   * Verifies an identity provider's token, or returns undefined if it wasn't checked. Absent if the node doesn't accept such
+   * tokens.
+   */
   readonly verified?: ((token: string) => VerifiedToken | undefined) | undefined;
 }
 
@@ -60,10 +63,11 @@ export function identifyCaller(
   if (id !== undefined) return byToken(table, { id, text }, checks, nowMicros);
   if (text !== '' && checks.verified !== undefined)
     return byVerifiedToken(table, checks.verified(text), nowMicros);
-  return unknown('the header "authorization" must be "Bearer" and a token of "kindred token create"');
+  return unknown(
+    'the "authorization" header must be "Bearer" followed by a token from "kindred token create"',
+  );
 }
 
-/** Why nothing is done for a caller who is not known. */
 export function rejectionOfUnknown({
   problem,
   retryAfterMs,
@@ -72,7 +76,6 @@ export function rejectionOfUnknown({
   return { kind: 'overloaded', retryAfterMs, problem };
 }
 
-/** Why an identified caller may not do this. */
 export function rejectionOfCaller(
   caller: IdentifiedCaller,
   verb: Verb | 'any',
@@ -84,7 +87,7 @@ export function rejectionOfCaller(
   return { kind: 'permission-denied', identity, permission: permissionText(verb, target) };
 }
 
-/** The token in the header. Empty: there is none. */
+/** Returns the token in the header, or an empty string if there is none. */
 export function bearerToken(authorization: string): string {
   return /^bearer +(\S+)$/i.exec(authorization)?.[1] ?? '';
 }
@@ -95,10 +98,12 @@ function byCertificate(table: AccessTable, certificate: Caller | undefined): Ide
   if (rights !== undefined) return { kind: 'known', identity, rights, untilMicros: forEver };
   if (certificate !== undefined) {
     const name = certificate.bearer?.name ?? certificate.commonName;
-    return unknown(`the certificate names "${name}", which is no identity of the cluster: ${createIdentity}`);
+    return unknown(
+      `the certificate names "${name}", which is not an identity in this cluster: ${createIdentity}`,
+    );
   }
   return unknown(
-    'nobody is served here without a token or a certificate: give a token (kindred --token, or the header "authorization: Bearer ...")',
+    'authentication is required: present a client certificate or a token (kindred --token, or the header "authorization: Bearer ...")',
   );
 }
 
@@ -111,14 +116,12 @@ function byToken(
   const token = table.token(id);
   const rights = token && table.rightsOf(token.identity);
   if (token === undefined || rights === undefined || !checks.isSame(text, token)) {
-    const why = 'it was revoked, or is of another cluster';
+    const why = 'it was revoked or belongs to another cluster';
     return unknown(`there is no token ${id} with this secret: ${why}. ${createToken}`);
   }
   const { identity, expiresAt: untilMicros = forEver } = token;
   if (nowMicros < untilMicros) return { kind: 'known', identity, rights, untilMicros };
-  return unknown(
-    `the token ${id} has expired at ${new Date(untilMicros / 1000).toISOString()}. ${createToken}`,
-  );
+  return unknown(`the token ${id} expired at ${new Date(untilMicros / 1000).toISOString()}. ${createToken}`);
 }
 
 function byVerifiedToken(
@@ -127,23 +130,23 @@ function byVerifiedToken(
   nowMicros: number,
 ): IdentifiedCaller {
   if (verified === undefined) {
-    const problem = 'more new tokens come than this node can check; nothing was done';
+    const problem =
+      'this node is receiving new tokens faster than it can verify them; the request was not executed';
     return { kind: 'unknown', problem, untilMicros: 0, retryAfterMs: tokenRetryMs };
   }
   if (verified.kind === 'keys-unavailable') {
     const problem =
-      "this node cannot verify the token because it cannot load the identity provider's keys (see its log); nothing was done";
+      "this node cannot verify the token because it cannot load the identity provider's keys (see its log); the request was not executed";
     return { kind: 'unknown', problem, untilMicros: 0, retryAfterMs: otherNodeRetryMs };
   }
   const { untilMicros } = verified;
   if (verified.kind === 'invalid') return unknown(verified.problem, untilMicros);
-  if (nowMicros >= untilMicros)
-    return unknown('the token has expired while the call went on: get another one', 0);
+  if (nowMicros >= untilMicros) return unknown('the token expired during the call: get a new one', 0);
   const { identity } = verified;
   const rights = table.rightsOf(identity);
   if (rights !== undefined) return { kind: 'known', identity, rights, untilMicros };
   return unknown(
-    `the token names "${identity}", which is no identity of the cluster: ${createIdentity}`,
+    `the token names "${identity}", which is not an identity in this cluster: ${createIdentity}`,
     untilMicros,
   );
 }

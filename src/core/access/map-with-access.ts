@@ -1,4 +1,6 @@
-/** The cluster map after a change of permissions. Nobody gets other keys by it, so it takes a single map, at any time. */
+/**
+ * Applies permission changes to the cluster map. They move no data, so they take a single map version and are allowed at any time.
+ */
 
 import type { BucketChange } from '../cluster-map/change-bucket.ts';
 import { followedBy } from '../cluster-map/change-steps.ts';
@@ -6,7 +8,7 @@ import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { AccessPolicy } from './access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 
-/** `keepsAdministering`: whether the caller could change permissions under a policy, because a mistake would lock everybody out. */
+/** `keepsAdministering` checks that the caller could still change permissions afterward, which prevents a lockout. */
 export function mapWithAccess(
   map: ClusterMap,
   changes: readonly AccessChange[],
@@ -23,8 +25,8 @@ export function mapWithAccess(
   if (JSON.stringify(policy) === JSON.stringify(map.access)) return { kind: 'unchanged' };
   if (policy.mode === 'enforce' && !keepsAdministering(policy)) {
     const reason =
-      'you could not change permissions any more after this: make the change with the token or the certificate of an identity that keeps ' +
-      'the role admin';
+      'this change would lock you out of changing permissions: make it with the token or certificate of an identity that keeps ' +
+      'the admin role';
     return { kind: 'refused', cause: 'state', reason };
   }
   return { kind: 'changed', map: followedBy(map, { access: policy }) };

@@ -23,19 +23,19 @@ test.each<[string, Grant, readonly Target[], readonly Target[]]>([
     [cluster, bucket('cart'), key('', 'x'), key('carts2', 'x'), anything('other')],
   ],
   [
-    'the bucket default, which requests need not name',
+    'the default bucket, which requests may omit',
     grant('read', 'default'),
     [key('', 'x'), key('default', 'x')],
     [key('carts', 'x')],
   ],
   [
-    'some keys',
+    'a key prefix',
     grant('read', 'carts', 'eu-'),
     [key('carts', 'eu-'), key('carts', 'eu-1'), anything(), anything('carts')],
     [cluster, bucket('carts'), key('carts', 'eu'), key('carts', 'us-eu-'), key('other', 'eu-1')],
   ],
   [
-    'some keys of all buckets',
+    'a key prefix in all buckets',
     grant('read', '*', 'eu-'),
     [key('carts', 'eu-1'), key('', 'eu-1'), anything('carts')],
     [cluster, bucket('carts'), key('carts', 'us-1')],
@@ -50,7 +50,7 @@ test.each<[string, Grant, readonly Target[], readonly Target[]]>([
   }
 });
 
-test('grants add up, and none allow nothing', () => {
+test('grants are additive, and the default is to deny', () => {
   const rights = new Rights([grant('read', 'carts'), grant('write', 'carts', 'eu-'), grant('delete', '*')]);
   expect(rights.allow('write', key('carts', 'eu-1'))).toBe(true);
   expect(rights.allow('write', key('carts', 'us-1'))).toBe(false);
@@ -58,7 +58,7 @@ test('grants add up, and none allow nothing', () => {
   expect(new Rights([]).allow('any', anything())).toBe(false);
 });
 
-test('bytes of a prefix are compared as bytes', () => {
+test('compares prefixes as bytes', () => {
   const prefix = Buffer.from([0xc3, 0x00, 0xff]).toString('latin1');
   const rights = new Rights([grant('read', 'default', prefix)]);
   const of = (...bytes: number[]): Target => keyTarget({ bucket: '', key: Uint8Array.from(bytes) });
@@ -66,7 +66,7 @@ test('bytes of a prefix are compared as bytes', () => {
   expect(rights.allow('read', of(0xc3, 0x00, 0xfe))).toBe(false);
 });
 
-test('what is missing is told as it would be granted, and repeats no more than a name', () => {
+test('formats a missing permission as a grant and echoes only valid bucket names', () => {
   expect(permissionText('write', key('carts', 'secret'))).toBe('write:carts');
   expect(permissionText('administer', cluster)).toBe('administer:*');
   expect(permissionText('any', anything('x'.repeat(1_000)))).toBe('read:*');

@@ -1,10 +1,10 @@
-/** What one identity may do: all grants of its roles together. */
+/** The combined grants of an identity's roles. */
 
 import type { Grant } from './access-policy.ts';
 import type { Target, Verb } from './permission.ts';
 
 export class Rights {
-  /** By bucket. Those for all buckets are under `*`. */
+  /** Keyed by bucket, or by `*` for all buckets. */
   readonly #grants = new Map<string, Grant[]>();
 
   constructor(grants: readonly Grant[]) {

@@ -7,8 +7,8 @@ beforeEach(() => {
   delay = new ControlledDelay({ standingMsMax: 20, burstMs: 100 });
 });
 
-test('only a queue in which something has been left for a while turns down what waited too long', () => {
-  // However long a call waited: nobody has worked on the queue yet.
+test('sheds late calls only after the queue has had a standing backlog', () => {
+  // The wait doesn't matter, because the queue hasn't been served yet.
   expect(delay.isTooLate(0, 5_000)).toBe(false);
   for (let nowMs = 5_000; nowMs < 5_100; nowMs += 20) delay.left(nowMs, 50);
   expect(delay.isTooLate(0, 5_100)).toBe(false);
@@ -19,7 +19,7 @@ test('only a queue in which something has been left for a while turns down what 
   expect(delay.isTooLate(0, 5_101)).toBe(false);
 });
 
-test('a process that stands still while something is left takes that for no overload', () => {
+test('does not mistake a process stall for overload', () => {
   delay.left(0, 50);
   expect(delay.isTooLate(0, 10_000)).toBe(false);
   delay.left(10_000, 50);
@@ -28,7 +28,7 @@ test('a process that stands still while something is left takes that for no over
   expect(delay.isTooLate(0, 10_081)).toBe(true);
 });
 
-test('a queue that gets shorter is worked off, however long that takes, until it gets shorter no more', () => {
+test('does not shed while the queue keeps shrinking', () => {
   let nowMs = 0;
   let count = 700;
   for (; count > 200; count -= 10, nowMs += 10) {
@@ -37,7 +37,7 @@ test('a queue that gets shorter is worked off, however long that takes, until it
   }
   for (let look = 0; look < 20; look++, nowMs += 10) delay.left(nowMs, count);
   expect(delay.isTooLate(nowMs - 21, nowMs)).toBe(true);
-  // What is refused makes it shorter, too, and shows nothing.
+  // Shedding also shrinks the queue, but doesn't count as progress.
   for (; count > 0; count -= 10, nowMs += 10) delay.left(nowMs, count);
   expect(delay.isTooLate(nowMs - 21, nowMs)).toBe(true);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FairQueue } from './fair-queue.ts';
 
-test('whoever asks for much waits by himself', () => {
+test('a busy caller does not delay other callers', () => {
   const queue = new FairQueue<string>();
   const greedy = {};
   const modest = {};
@@ -12,7 +12,7 @@ test('whoever asks for much waits by himself', () => {
   expect(taken).toEqual(['greedy 0', 'modest 0', 'greedy 1', 'greedy 2', 'greedy 3', 'greedy 4', undefined]);
 });
 
-test('an owner who comes back has his turn again', () => {
+test('serves a caller again after its queue was empty', () => {
   const queue = new FairQueue<number>();
   const owner = {};
   for (let i = 0; i < 5_000; i++) {
@@ -25,7 +25,7 @@ test('an owner who comes back has his turn again', () => {
   expect(queue.size).toBe(5_000);
 });
 
-test('what has had its turn is let go, also while the queue of its owner is never empty', () => {
+test('releases served items even if their queue never empties', () => {
   const queue = new FairQueue<object>();
   const owner = {};
   for (let i = 0; i < 64; i++) queue.push(owner, {});

@@ -1,14 +1,15 @@
 /**
- * The bytes of a clock, in records and in tokens. First form:
+ * The encoding of vector clocks in records and context tokens. The plain form is:
  *
  *     varint entries, then each, ascending: u64 replica, varint epoch, varint counter
  *
- * The second form is for clocks with closed entries. It has the same fields, and the two highest bits of the replica say what follows:
+ * The compacted form is for clocks with compacted entries. It has the same fields, but the top two bits of the replica select what
+ * follows:
  *
- *     0  varint epoch, varint counter      an entry
- *     1  varint epoch                      a closed entry
- *     2  varint epoch, varint counter      a closed entry up to the epoch before, and an entry: what an unclean end leaves
- *     3  nothing                           a closed entry up to the last epoch: the store writes no more
+ *     0  varint epoch, varint counter      a regular entry
+ *     1  varint epoch                      a compacted entry
+ *     2  varint epoch, varint counter      a compacted entry up to the previous epoch, then a regular entry (typical after a crash)
+ *     3  nothing                           a compacted entry up to `lastEpoch`: the store will never write again
  */
 
 import { type ByteReader, type ByteWriter, MalformedError, varintLength } from '../binary.ts';
@@ -16,17 +17,16 @@ import type { ReplicaId } from '../identity.ts';
 import { allWrites, compareActors, type Dot, isClosed, type VectorClock } from './clocks.ts';
 import { lastEpoch } from './closed-epochs.ts';
 
-/** Counters above this are refused on the way in, so that `counter + 1` always stays an exact integer. */
+/** Decoders reject larger counters, so that `counter + 1` is always an exact integer. */
 export const counterMax: number = 2 ** 52;
-/** More actors than any record within its size limit can need: a decoder bound, not a policy. */
+/** A sanity limit for the decoder. No record within the size limit can have this many actors. */
 const actorsMax = 100_000;
 const twoTo32 = 2 ** 32;
 const flagShift = 30;
 
-/** What follows the replica in the second form. */
 const follows = { entry: 0, closed: 1, closedBefore: 2, nothing: 3 } as const;
 
-/** The length of the first form. 0: the clock has closed entries, and so needs the second form. */
+/** Returns the length of the plain form, or 0 if the clock needs the compacted form. */
 export function clockLength(clock: VectorClock): number {
   let length = varintLength(clock.length);
   for (const entry of clock) {
@@ -45,7 +45,7 @@ export function writeClock(writer: ByteWriter, clock: VectorClock): void {
   }
 }
 
-/** Throws MalformedError unless the entries are in ascending order of actors and within their bounds. */
+/** Throws MalformedError unless the entries are sorted by actor and within bounds. */
 export function readClock(reader: ByteReader): VectorClock {
   const count = countOf(reader);
   const clock: Dot[] = [];
@@ -58,7 +58,6 @@ export function readClock(reader: ByteReader): VectorClock {
   return clock;
 }
 
-/** Of the second form. */
 export function closedClockLength(clock: VectorClock): number {
   let length = 0;
   let count = 0;
@@ -73,7 +72,6 @@ export function closedClockLength(clock: VectorClock): number {
   return length + varintLength(count);
 }
 
-/** In the second form. */
 export function writeClosedClock(writer: ByteWriter, clock: VectorClock): void {
   let count = clock.length;
   for (let i = 0; i < clock.length; i++) if (kindAt(clock, i) === follows.closedBefore) count--;
@@ -89,7 +87,7 @@ export function writeClosedClock(writer: ByteWriter, clock: VectorClock): void {
   }
 }
 
-/** Of the second form. Throws MalformedError, also for a clock without closed entries: that has the first form. */
+/** Reads the compacted form. Throws MalformedError if the clock is invalid or should have used the plain form. */
 export function readClosedClock(reader: ByteReader): VectorClock {
   const count = countOf(reader);
   const clock: Dot[] = [];
@@ -99,22 +97,22 @@ export function readClosedClock(reader: ByteReader): VectorClock {
     const high = reader.u32();
     const kind = high >>> flagShift;
     const upper = high & (2 ** flagShift - 1);
-    if (upper >= 2 ** 21) throw new MalformedError('integer of more than 53 bits');
+    if (upper >= 2 ** 21) throw new MalformedError('integer exceeds 53 bits');
     const replica = (upper * twoTo32 + low) as ReplicaId;
     const epoch = kind === follows.nothing ? lastEpoch : reader.varint();
     if (kind === follows.closedBefore) append(clock, { replica, epoch: epoch - 1, counter: allWrites });
     else if (kind === follows.closed && epoch === lastEpoch)
-      throw new MalformedError('clock in a longer form than needed');
+      throw new MalformedError('non-canonical clock encoding');
     const before = clock.at(-1);
     const isAfterClosed = before?.replica === replica && isClosed(before);
-    // That pair has a shorter form.
+    // This pair should have been encoded as `closedBefore`.
     if (kind === follows.entry && isAfterClosed && before.epoch + 1 === epoch)
-      throw new MalformedError('clock in a longer form than needed');
+      throw new MalformedError('non-canonical clock encoding');
     const standsForAll = kind === follows.closed || kind === follows.nothing;
     append(clock, { replica, epoch, counter: standsForAll ? allWrites : counterIn(reader) });
     hasClosed ||= kind !== follows.entry;
   }
-  if (!hasClosed) throw new MalformedError('clock in a longer form than needed');
+  if (!hasClosed) throw new MalformedError('non-canonical clock encoding');
   return clock;
 }
 
@@ -129,7 +127,7 @@ function kindAt(clock: VectorClock, at: number): number {
 
 function countOf(reader: ByteReader): number {
   const count = reader.varint();
-  if (count > actorsMax) throw new MalformedError(`clock of ${count} entries`);
+  if (count > actorsMax) throw new MalformedError(`clock has too many entries: ${count}`);
   return count;
 }
 
@@ -141,18 +139,17 @@ function counterIn(reader: ByteReader): number {
 
 function requireNext(previous: Dot | undefined, entry: Dot): void {
   if (entry.replica === 0 || entry.epoch < 1 || entry.epoch > lastEpoch)
-    throw new MalformedError('no such actor');
+    throw new MalformedError('invalid actor');
   if (previous !== undefined && compareActors(previous, entry) >= 0) {
     throw new MalformedError('clock out of order');
   }
 }
 
-/** In the second form. */
 function append(clock: Dot[], entry: Dot): void {
   const previous = clock.at(-1);
   requireNext(previous, entry);
-  // A clock has no entries beside a closed entry that already stands for them.
+  // A compacted entry must be its replica's first entry, because it covers all earlier ones.
   if (isClosed(entry) && previous?.replica === entry.replica)
-    throw new MalformedError('clock in a longer form than needed');
+    throw new MalformedError('non-canonical clock encoding');
   clock.push(entry);
 }

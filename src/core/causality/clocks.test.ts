@@ -30,7 +30,6 @@ describe('dot', () => {
   });
   const largest = 2 ** 53 - 1;
 
-  /** Ascending. */
   const ordered = [
     dot(1, 1, 1),
     dot(1, 1, 2),
@@ -57,7 +56,7 @@ describe('dot', () => {
     expect(compareActors(dot(1, 3, 1), dot(2, 2, 9))).toBeLessThan(0);
   });
 
-  test('the text has the replica in 14 hexadecimal digits', () => {
+  test('formats the replica as 14 hexadecimal digits', () => {
     expect(dotText(dot(255, 3, 12))).toBe('000000000000ff:3:12');
     expect(dotText(dot(largest, 1, 1))).toBe('1fffffffffffff:1:1');
   });
@@ -102,7 +101,7 @@ describe('vector clock', () => {
     expect(joinClocks(b, a)).toEqual(clock(joined));
   });
 
-  test('a join that is one of its arguments is that argument', () => {
+  test('a join reuses an argument that equals the result', () => {
     const [small, large] = [clock('a1:1'), clock('a1:2 b1:1')];
     expect(joinClocks(small, large)).toBe(large);
     expect(joinClocks(large, small)).toBe(large);
@@ -123,7 +122,7 @@ describe('vector clock', () => {
     expect(given).toEqual(copy);
   });
 
-  test('a clock covers the earlier writes of its actors, and of no other epoch', () => {
+  test('a clock covers earlier writes in the same epoch only', () => {
     const known = clock('a1:5 a3:2');
     expect([1, 5, 6].map((counter) => covers(known, dot(`a1:${counter}`)))).toEqual([true, true, false]);
     expect(covers(known, dot('a2:1'))).toBe(false);
@@ -131,7 +130,7 @@ describe('vector clock', () => {
     expect([counterOf(known, dot('a3:1')), counterOf(known, dot('b1:1'))]).toEqual([2, 0]);
   });
 
-  test('the latest of a replica is that of its greatest epoch', () => {
+  test('latestOf returns the entry with the greatest epoch', () => {
     const known = clock('a1:5 a3:2 b1:9');
     expect(latestOf(known, replicaId(1))).toEqual(dot('a3:2'));
     expect(latestOf(known, replicaId(2))).toEqual(dot('b1:9'));
@@ -146,12 +145,12 @@ describe('actor', () => {
     entries.map(([replica, epoch, counter]) => ({ replica: replicaId(replica), epoch, counter }));
 
   test.for<[string, VectorClock | undefined, VectorClock, boolean]>([
-    ['the sender knows nothing of this replica', clock([7, 1, 1]), clock([9, 1, 5]), false],
-    ['nothing is held and the sender knows of this replica', undefined, clock([7, 1, 1]), true],
-    ['nothing is held and the sender does not know it either', undefined, clock([9, 1, 1]), false],
+    ['the sender has no writes by this replica', clock([7, 1, 1]), clock([9, 1, 5]), false],
+    ['no local record, and the sender has a write by this replica', undefined, clock([7, 1, 1]), true],
+    ['no local record, and the sender has no write by this replica', undefined, clock([9, 1, 1]), false],
     ['the record was never written here', clock([9, 1, 1]), clock([7, 1, 1]), true],
     ['a later counter', clock([7, 2, 3]), clock([7, 2, 4]), true],
-    ['the same', clock([7, 2, 3]), clock([7, 2, 3]), false],
+    ['equal clocks', clock([7, 2, 3]), clock([7, 2, 3]), false],
     ['an earlier counter', clock([7, 2, 3]), clock([7, 2, 2]), false],
     ['a later epoch, whatever its counter', clock([7, 2, 3]), clock([7, 3, 1]), true],
     ['an earlier epoch, whatever its counter', clock([7, 2, 3]), clock([7, 1, 99]), false],
@@ -160,13 +159,13 @@ describe('actor', () => {
   });
 
   test.for<[string, VectorClock | undefined, VectorClock, number, number]>([
-    ['holds nothing', undefined, [], 0, 50],
+    ['no local record', undefined, [], 0, 50],
     ['never wrote this key', clock([9, 1, 1]), [], 0, 50],
-    ['goes on from its greatest epoch', clock([7, 2, 3], [7, 4, 1]), [], 0, 4],
-    ['the context knows more', clock([7, 2, 3]), clock([7, 2, 4]), 0, 50],
-    ['the context knows as much', clock([7, 2, 3]), clock([7, 2, 3]), 0, 2],
-    ['its epoch was closed', clock([7, 2, 3]), [], 3, 50],
-    ['its epoch is the first that is open', clock([7, 3, 3]), [], 3, 3],
+    ['continues its greatest epoch', clock([7, 2, 3], [7, 4, 1]), [], 0, 4],
+    ['the context is ahead', clock([7, 2, 3]), clock([7, 2, 4]), 0, 50],
+    ['the context is equal', clock([7, 2, 3]), clock([7, 2, 3]), 0, 2],
+    ['its epoch is below the floor', clock([7, 2, 3]), [], 3, 50],
+    ['its epoch is at the floor', clock([7, 3, 3]), [], 3, 3],
   ])('coordinating: %s', ([, local, context, epochFloor, epoch]) => {
     const own = { replica: me, epochFloor, nextEpoch: () => 50 };
     const actor = coordinatingActor(local, context, own);
@@ -181,7 +180,7 @@ describe('hybrid clock', () => {
     return { wall, clock: new HybridClock(() => wall.micros, startAt) };
   }
 
-  test('follows the wall, and moves on while it stands', () => {
+  test('follows the wall clock, and advances while that is stopped', () => {
     const { wall, clock } = at(1000);
     expect([clock.tick(0), clock.tick(0)]).toEqual([1000, 1001]);
     wall.micros = 5000;
@@ -189,14 +188,14 @@ describe('hybrid clock', () => {
     expect(clock.last).toBe(5000);
   });
 
-  test('does not follow the wall back', () => {
+  test('does not follow the wall clock backward', () => {
     const { wall, clock } = at(5000);
     clock.tick(0);
     wall.micros = 10;
     expect([clock.tick(0), clock.tick(0)]).toEqual([5001, 5002]);
   });
 
-  test('goes on from the persisted mark', () => {
+  test('resumes from the persisted watermark', () => {
     const { clock } = at(10, 9000);
     expect(clock.last).toBe(9000);
     expect(clock.tick(0)).toBe(9001);
@@ -206,13 +205,13 @@ describe('hybrid clock', () => {
     [999, 1000],
     [1000, 1001],
     [1500, 1501],
-  ])('at 1000 a time later than %i is %i', ([after, expected]) => {
+  ])('at time 1000, tick(%i) returns %i', ([after, expected]) => {
     const { clock } = at(1000);
     expect(clock.tick(after)).toBe(expected);
     expect(clock.last).toBe(expected);
   });
 
-  test('a peer up to 10 s ahead is adopted, and no further', () => {
+  test('adopts a peer time up to 10 s ahead', () => {
     const { clock } = at(1000);
     expect(clock.observe(1000 + aheadMicrosMax)).toBe(true);
     expect(clock.last).toBe(1000 + aheadMicrosMax);
@@ -222,7 +221,7 @@ describe('hybrid clock', () => {
     expect(clock.last).toBe(1000 + aheadMicrosMax);
   });
 
-  test('a write after a stored time far ahead still comes later, and the clock stays', () => {
+  test('orders a write after a far-future time without advancing the clock', () => {
     const { clock } = at(1000);
     const far = 1001 + aheadMicrosMax;
     expect(clock.tick(far)).toBe(far + 1);
@@ -231,7 +230,7 @@ describe('hybrid clock', () => {
     expect(clock.tick(0)).toBe(far + 1);
   });
 
-  test('gives out nothing that a record cannot hold', () => {
+  test('never exceeds the maximum timestamp', () => {
     const { clock } = at(1000);
     expect(clock.tick(Number.MAX_SAFE_INTEGER)).toBe(timeMicrosMax);
     expect(clock.tick(timeMicrosMax - 1)).toBe(timeMicrosMax);
@@ -239,7 +238,7 @@ describe('hybrid clock', () => {
     expect(clock.tick(0)).toBe(1000);
   });
 
-  test('how far ahead a peer is believed can be set', () => {
+  test('the limit on clock skew is configurable', () => {
     const clock = new HybridClock(() => 1000, 0, 50);
     expect([clock.observe(1051), clock.observe(1050), clock.last]).toEqual([false, true, 1050]);
   });

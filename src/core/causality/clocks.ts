@@ -1,26 +1,24 @@
-/**
- * How writes are named and ordered: dots, the actors that make them, vector clocks, and the hybrid clock that gives them times.
- */
+/** Dots, actors, vector clocks and the hybrid logical clock, which together identify and order writes. */
 
 import type { ReplicaId } from '../identity.ts';
 
 export interface Actor {
   readonly replica: ReplicaId;
-  /** Unsigned 32-bit, from 1. */
+  /** An unsigned 32-bit integer, starting at 1. */
   readonly epoch: number;
 }
 
 export interface Dot extends Actor {
-  /** Contiguous per key and actor, from 1. Below 2^53. */
+  /** Contiguous for each key and actor, starting at 1. Always below 2^53. */
   readonly counter: number;
 }
 
-/** Total order of actors: by replica, then epoch. Part of the canonical encoding: may not change. */
+/** Orders actors by replica, then epoch. The canonical encoding depends on this order, so it must not change. */
 export function compareActors(a: Actor, b: Actor): number {
   return a.replica - b.replica || a.epoch - b.epoch;
 }
 
-/** Total order of dots: by actor, then counter. Part of the canonical encoding: may not change. */
+/** Orders dots by actor, then counter. The canonical encoding depends on this order, so it must not change. */
 export function compareDots(a: Dot, b: Dot): number {
   return a.replica - b.replica || a.epoch - b.epoch || a.counter - b.counter;
 }
@@ -29,7 +27,7 @@ export function sameDot(a: Dot, b: Dot): boolean {
   return a.counter === b.counter && a.replica === b.replica && a.epoch === b.epoch;
 }
 
-/** For people and logs: replica in hexadecimal, epoch, counter. Of a closed entry the epoch up to which it says that all is known. */
+/** Formats a dot as `replica:epoch:counter`, or a compacted entry as `replica:..epoch`. The replica is in hexadecimal. */
 export function dotText({ replica, epoch, counter }: Dot): string {
   const writes = counter === allWrites ? `..${epoch}` : `${epoch}:${counter}`;
   return `${replica.toString(16).padStart(14, '0')}:${writes}`;
@@ -38,19 +36,19 @@ export function dotText({ replica, epoch, counter }: Dot): string {
 export type VectorClock = readonly Dot[];
 
 /**
- * The counter of a *closed* entry. Such an entry stands for its epoch and all smaller ones of its replica. It says that all their
- * writes are known, whatever their counters were (closed-epochs.ts). It is the first entry of its replica in a clock.
+ * The counter of a compacted entry, which covers every write in its epoch and in its replica's earlier epochs (see
+ * `closed-epochs.ts`). A compacted entry is always its replica's first entry in a clock.
  */
 export const allWrites: number = 2 ** 53 - 1;
 
-/** Whether it is a closed entry. Compared with a literal, because every write asks this of all entries. */
+/** Compares with a literal instead of `allWrites` for speed: every write calls this for every entry. */
 export function isClosed({ counter }: Dot): boolean {
   return counter === 9_007_199_254_740_991;
 }
 
 export const emptyClock: VectorClock = [];
 
-/** How many writes of `actor` the clock knows. 0 when none. */
+/** Returns the number of writes by `actor` that the clock covers. */
 export function counterOf(clock: VectorClock, actor: Actor): number {
   for (const entry of clock) {
     if (entry.replica !== actor.replica) continue;
@@ -64,7 +62,7 @@ export function covers(clock: VectorClock, dot: Dot): boolean {
   return counterOf(clock, dot) >= dot.counter;
 }
 
-/** True when `a` knows every write that `b` knows. */
+/** Returns true if `a` covers every write that `b` covers. */
 export function descends(a: VectorClock, b: VectorClock): boolean {
   if (a === b) return true;
   let i = 0;
@@ -81,7 +79,7 @@ export function sameClock(a: VectorClock, b: VectorClock): boolean {
   return a === b || (a.length === b.length && a.every((dot, index) => sameDot(dot, b[index] as Dot)));
 }
 
-/** 53 bits that stand for the clock where the clock itself would take too much memory. */
+/** Returns a 53-bit hash, for use where the clock itself would take too much memory. */
 export function clockHash(clock: VectorClock): number {
   return (hash32(clock, 0xc2b2_ae35) & 0x1f_ffff) * 2 ** 32 + (hash32(clock, 0x85eb_ca6b) >>> 0);
 }
@@ -113,7 +111,7 @@ export function compareClocks(a: VectorClock, b: VectorClock): ClockOrder {
   return before ? 'before' : 'concurrent';
 }
 
-/** The least clock that descends both. Returns one of the arguments if that is already the answer. */
+/** Returns the least upper bound of two clocks, reusing an argument if possible. */
 export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
   if (descends(a, b)) return a;
   if (descends(b, a)) return b;
@@ -141,13 +139,13 @@ export function joinClocks(a: VectorClock, b: VectorClock): VectorClock {
   return joined;
 }
 
-/** Appends the next entry. A closed one takes the place of those that it stands for. */
+/** Appends an entry. A compacted entry replaces the entries that it covers. */
 function pushEntry(clock: Dot[], entry: Dot): void {
   if (isClosed(entry)) while (clock.at(-1)?.replica === entry.replica) clock.pop();
   clock.push(entry);
 }
 
-/** The clock that also knows `dot` (and so, by closure, all of its actor's earlier writes). */
+/** Returns a clock that also covers `dot`, and therefore all earlier writes by its actor. */
 export function withDot(clock: VectorClock, dot: Dot): VectorClock {
   const next: Dot[] = [];
   let placed = false;
@@ -169,42 +167,44 @@ export function withDot(clock: VectorClock, dot: Dot): VectorClock {
   return next;
 }
 
-/** The entry of `replica` with the greatest epoch: how far that data store is known to have gone on this key. */
+/** Returns the entry of `replica` that has the greatest epoch. */
 export function latestOf(clock: VectorClock, replica: ReplicaId): Dot | undefined {
   let latest: Dot | undefined;
-  // Ascending by epoch within a replica, so the last match is the greatest.
+  // A replica's entries are sorted by epoch, so the last match is the greatest.
   for (const entry of clock) if (entry.replica === replica) latest = entry;
   return latest;
 }
 
-/** This data store, as the rule needs to know it. */
 export interface OwnReplica {
   readonly replica: ReplicaId;
   /**
-   * Epochs below this are not continued: before an unclean stop, the process may have sent out dots that the disk forgot. 0: all
-   * may be continued.
+   * Epochs below this one must not be reused, because the process may have sent dots that a crash then lost from its disk. 0 allows
+   * all epochs.
    */
   readonly epochFloor: number;
-  /** Whether to open a new epoch although the last one could be continued: safe at any time. */
+  /** Forces a new epoch even if the last one could be reused. This is always safe. */
   readonly opensEpoch?: boolean;
-  /** A number never given out before, from the durable lease. */
+  /** Returns an unused epoch from the durable lease. */
   nextEpoch(): number;
 }
 
-/** Whether `incoming` names an actor of this replica that its next write could continue, though the replica does not know all its writes. */
+/**
+ * Returns true if this replica's next write could reuse a dot, because `incoming` covers writes in a reusable epoch that the
+ * replica has lost.
+ */
 export function couldRepeat(
   local: VectorClock | undefined,
   incoming: VectorClock,
   { replica, epochFloor }: Pick<OwnReplica, 'replica' | 'epochFloor'>,
 ): boolean {
-  // Nearly never: each record that comes is asked this.
+  // Fast path: this runs for every incoming record, and amnesia is rare.
   if (!provesAmnesia(local, incoming, replica)) return false;
   return (latestOf(incoming, replica) as Dot).epoch >= epochFloor;
 }
 
 /**
- * True when `incoming` (the clock of a record or of a context) knows more of this replica than the replica's own record does.
- * That proves that the replica forgot something.
+ * Returns true if `incoming`, the clock of a record or context, covers writes by this replica that its own record lacks. That
+ * proves that the replica has lost data.
  */
 export function provesAmnesia(
   local: VectorClock | undefined,
@@ -219,7 +219,8 @@ export function provesAmnesia(
 }
 
 /**
- * The actor for a write that this replica coordinates. It has a new epoch unless the replica can prove that it remembers the key.
+ * Returns the actor for a write that this replica coordinates. Starts a new epoch unless the replica provably has all its writes to
+ * the key.
  */
 export function coordinatingActor(
   local: VectorClock | undefined,
@@ -234,10 +235,13 @@ export function coordinatingActor(
   return mine;
 }
 
-/** A peer's time is not adopted if it is further ahead of this machine's clock than this: 10 s unless configured otherwise. */
+/** The default limit on how far a peer's time can be ahead of the local clock and still be adopted. */
 export const aheadMicrosMax = 10_000_000;
 
-/** The last time there is, in the year 2112: a forged context that names it cannot push a record beyond what a token may say. */
+/**
+ * The maximum timestamp, in the year 2112. Clamping to it keeps a forged context from giving a record a time that no token can
+ * hold.
+ */
 export const timeMicrosMax: number = 2 ** 52;
 
 export class HybridClock {
@@ -245,29 +249,29 @@ export class HybridClock {
   readonly #aheadMax: number;
   #last: number;
 
-  /** `startAt`: the persisted high-water mark, so that a clock set back during a restart does not repeat times. */
+  /** `startAt` is the persisted high watermark, which keeps timestamps unique if the wall clock moves back during a restart. */
   constructor(wallMicros: () => number, startAt: number, aheadMax: number = aheadMicrosMax) {
     this.#wallMicros = wallMicros;
     this.#last = startAt;
     this.#aheadMax = aheadMax;
   }
 
-  /** The latest time given out or adopted. Persist a mark ahead of it. */
+  /** The latest time issued or adopted. The persisted watermark must stay ahead of it. */
   get last(): number {
     return this.#last;
   }
 
-  /** The time that this node would give out next, without giving it out: for comparing clocks. */
+  /** The current time, for comparing clocks. Reading it doesn't issue a timestamp. */
   get now(): number {
     return Math.max(this.#wallMicros(), this.#last);
   }
 
   /**
-   * A time later than `after` (a stored version's, or a context's), and later than all before it that were not given out for
-   * an `after` too far ahead to adopt. Never above `timeMicrosMax`.
+   * Issues a timestamp later than `after` and at most `timeMicrosMax`. Timestamps are monotonic, except for those issued for an
+   * `after` that was too far ahead to adopt.
    */
   tick(after: number): number {
-    // `after` may lie too far ahead to be adopted. This write must still win, but the node's own clock need not follow.
+    // If `after` is too far ahead, this write must still win, but the node's clock doesn't advance.
     const own = Math.max(this.#wallMicros(), this.#last + 1);
     if (after < own) {
       this.#last = own;
@@ -278,7 +282,7 @@ export class HybridClock {
     return later;
   }
 
-  /** Learns a peer's time. Returns false if it is too far ahead, and so was not adopted. */
+  /** Adopts a peer's time, or returns false if it is too far ahead. */
   observe(peerMicros: number): boolean {
     if (peerMicros - this.#wallMicros() > this.#aheadMax) return false;
     if (peerMicros > this.#last) this.#last = peerMicros;

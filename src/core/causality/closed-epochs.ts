@@ -1,58 +1,52 @@
 /**
- * How clocks get short again. A store opens a new epoch for a key after each unclean end, so a clock gains entries that nobody counts
- * on any more. Once it is certain that all writes of a store's earlier epochs are known here, or are nowhere, one *closed* entry
- * stands for all of them (`allWrites` in clocks.ts). When that is certain, `core/repair/complete-history.ts` decides.
+ * Vector clock compaction. Identifiers use `closed` for "compacted". A store starts a new epoch for a key after each crash, so
+ * clocks accumulate dead entries. Once every write from a store's earlier epochs is either known here or lost everywhere, one
+ * compacted entry replaces them (`allWrites` in clocks.ts). `core/repair/complete-history.ts` decides when that is the case.
  *
- * A clock with a closed entry is a greater set of writes, and not another kind of clock. So records that are closed merge with those
- * that are not, in any order, and all end equal. If old entries were left out without a mark, replicas that still have them would give
- * them back, and comparisons would never fall silent.
+ * A compacted clock simply covers a larger set of writes, so compacted and uncompacted records merge in any order and converge. If
+ * old entries were just dropped, other replicas would restore them and anti-entropy would never finish.
  */
 
 import { allWrites, type Dot, isClosed, type VectorClock } from './clocks.ts';
 
-/** Greater than every epoch that a store gives: closed up to it, a store has made all the writes that it ever will. */
+/** Greater than any real epoch. A store that is compacted up to it will never write again. */
 export const lastEpoch = 0xffff_ffff;
 
 /**
- * An epoch of this store. Where a key has an entry of it or of an earlier epoch, all writes of the key's still older epochs are known
- * here. `lastEpoch`: the store writes no more, and all its writes are known. 0: nothing is certain.
+ * Returns an epoch of the store such that, if a key has an entry at or below that epoch, all the key's writes in epochs older than
+ * the entry are known here. `lastEpoch` means that the store is retired and all its writes are known. 0 means that nothing is
+ * certain.
  */
 export type CompleteTo = (replica: number) => number;
 
-/** A version, as far as its clock is concerned. */
 interface Seen {
   readonly clock: VectorClock;
 }
 
-/** A record, as far as its clocks are concerned. */
 interface Clocked<Version extends Seen> extends Seen {
   readonly versions: readonly Version[];
 }
 
 export function hasClosed(clock: VectorClock): boolean {
-  // By index, because every record that is written asks.
+  // An indexed loop, because this runs for every record that is written.
   for (let i = 0; i < clock.length; i++) if (isClosed(clock[i] as Dot)) return true;
   return false;
 }
 
-/**
- * The record with as few entries in its clock as the certain knowledge allows. Returns the same object if there is nothing to
- * close.
- */
+/** Compacts the record's clock as far as is safe. Returns the same object if there is nothing to compact. */
 export function closeEpochs<Version extends Seen>(
   record: Clocked<Version>,
   completeTo: CompleteTo,
 ): Clocked<Version> {
   const clock = closedClock(record.clock, completeTo);
-  // With all else that a record has.
   return clock === record.clock
     ? record
     : { ...record, clock, versions: withoutClosed(record.versions, clock) };
 }
 
 /**
- * The versions as a record with this clock holds them, without what their writers had seen of closed epochs. All replicas leave
- * out the same, and nobody misses it: every version that it covered is gone.
+ * Removes the epochs that `clock` has compacted from the versions' own clocks. All replicas remove the same entries, and doing so
+ * is safe because every version that those entries covered is gone.
  */
 export function withoutClosed<Version extends Seen>(
   versions: readonly Version[],
@@ -61,9 +55,7 @@ export function withoutClosed<Version extends Seen>(
   return hasClosed(clock) ? leavingOut(versions, clock) : versions;
 }
 
-/**
- * A function of its own, because a function with closures costs something at each call, and every write calls `withoutClosed`.
- */
+/** Separate from `withoutClosed`, which every write calls, because closures add a cost to each call. */
 function leavingOut<Version extends Seen>(
   versions: readonly Version[],
   clock: VectorClock,
@@ -101,11 +93,11 @@ function closedClock(clock: VectorClock, completeTo: CompleteTo): VectorClock {
   return closed ?? clock;
 }
 
-/** Up to which epoch the entries of one replica, from `first` to before `end`, can be closed. 0: it would save nothing. */
+/** Returns the epoch up to which one replica's entries [first, end) can be compacted, or 0 if that would save nothing. */
 function closedTo(clock: VectorClock, first: number, end: number, completeTo: number): number {
   const oldest = clock[first] as Dot;
   if (completeTo === lastEpoch) return oldest.epoch === lastEpoch ? 0 : lastEpoch;
-  // Never the newest epoch that is certain itself: its store may still write in it.
+  // Keep the newest epoch at or below `completeTo`, because its store may still write in it.
   let opened = end - 1;
   while (opened > first && (clock[opened] as Dot).epoch > completeTo) opened--;
   const open = isClosed(oldest) ? first + 1 : first;

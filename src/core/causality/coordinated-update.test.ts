@@ -20,7 +20,6 @@ const remove = (name: string): Change => ({ path: [new TextEncoder().encode(name
 const member = (text: string): Uint8Array => new TextEncoder().encode(text);
 const id = (n: number): Uint8Array => new Uint8Array(16).fill(n);
 
-/** One replica of a key. */
 class Replica {
   record: VersionedRecord | undefined;
   readonly #own: Actor;
@@ -84,7 +83,7 @@ class Replica {
 const overwrite: Causality = { kind: 'blind', mode: 'overwrite' };
 const seen = (context: CausalContext): Causality => ({ kind: 'context', context, exact: false });
 
-test('increments of two replicas add up, and both end with the same bytes', () => {
+test('increments on two replicas add up and converge to the same bytes', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   b.update([count(-2n)]);
@@ -97,7 +96,7 @@ test('increments of two replicas add up, and both end with the same bytes', () =
   expect(bytes.length).toBe(encodedLength(a.record as VersionedRecord));
 });
 
-test('a value of any size has the bytes that it would have alone', () => {
+test('encodes a value of any size independently of other values', () => {
   const [small, large] = [new Replica(1), new Replica(2)];
   small.update([count(1n)]);
   const bytes = encodeRecord(small.record as VersionedRecord, crc32);
@@ -112,7 +111,7 @@ test('a value of any size has the bytes that it would have alone', () => {
   }
 });
 
-test('a replica that has forgotten a counter goes on in a new row, and nothing that it counted is lost', () => {
+test('a replica that lost a counter starts a new row and loses no increments', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   b.take(a);
@@ -123,7 +122,7 @@ test('a replica that has forgotten a counter goes on in a new row, and nothing t
   expect([a.shown, b.shown]).toEqual(['6', '6']);
 });
 
-test('a deletion that keeps later updates is dated before them, and the record stays readable', () => {
+test('a backdated delete precedes later updates and leaves a readable record', () => {
   const replica = new Replica(1, 'last-write-wins');
   replica.update([count(1n)], { requestId: id(1) });
   const { context } = replica;
@@ -136,7 +135,7 @@ test('a deletion that keeps later updates is dated before them, and the record s
   expect(hasLiveState(record, now)).toBe(true);
 });
 
-test('a deletion removes what it has seen, and an increment that raced it survives as exactly that', () => {
+test('a delete removes what it has seen, and a concurrent increment survives', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   b.take(a);
@@ -147,28 +146,28 @@ test('a deletion removes what it has seen, and an increment that raced it surviv
   b.take(a);
   expect([hasLiveState(a.record, now), a.shown]).toEqual([true, '1 deletion']);
   expect(b.record).toEqual(a.record);
-  // The next update replaces the deletion.
+  // The next update replaces the tombstone.
   a.update([count(1n)]);
   expect(a.shown).toBe('2');
 });
 
-test('a deletion with a context that the replica has not reached has to wait for it', () => {
+test('a delete waits until the replica has reached its context', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
   const { context } = a;
   b.update([count(1n)]);
   expect(b.write(undefined, seen(context))).toBe('context-not-reached');
-  // A replica that knows nothing of the key asks once, where keys may have counters.
+  // A replica without the key catches up once if keys may hold counters.
   const c = new Replica(3);
   const asking = { needsClosed: true, hasStates: true, hasQuorum: false };
   expect(c.write(undefined, seen(context), asking)).toBe('context-not-reached');
   expect(c.write(undefined, seen(context), { needsClosed: true, hasStates: false })).toBe('write');
-  // The counter of a key that was deleted so begins at nothing all the same.
+  // The counter still restarts at 0 after such a delete.
   c.take(a);
   expect([c.shown, c.update([count(1n)]), c.shown]).toEqual(['deletion', 'write', '1']);
 });
 
-test('a deletion without a context is of what the other replicas hold, too', () => {
+test('a blind delete also covers the state of the other replicas', () => {
   const asking = { needsClosed: true, hasStates: true, hasQuorum: false };
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(5n)]);
@@ -177,12 +176,12 @@ test('a deletion without a context is of what the other replicas hold, too', () 
   a.update([count(1n)]);
   expect(b.write(undefined, overwrite, asking)).toBe('context-not-reached');
   b.take(a);
-  // It has asked, and too few have answered.
+  // The replica tried to catch up, but too few replicas responded.
   expect(b.write(undefined, overwrite, { ...asking, needsClosed: false })).toBe('context-not-reached');
   expect(b.write(undefined, overwrite, { ...asking, needsClosed: false, hasQuorum: true })).toBe('write');
   a.take(b);
   expect(hasLiveState(a.record, now)).toBe(false);
-  // Of a plain value the replica shows what raced.
+  // For a plain value, the concurrent write becomes a sibling.
   const c = new Replica(3);
   c.write(member('x'), overwrite);
   expect(c.write(undefined, overwrite, asking)).toBe('write');
@@ -199,7 +198,7 @@ test('a put with a context does not replace a counter that its replica has misse
   expect(new Replica(3).write(member('x'), seen(new Replica(4).context), asking)).toBe('write');
 });
 
-test('a put and a value that merges by itself do not replace each other unless one is deleted', () => {
+test('a put and a CRDT cannot replace each other without a delete', () => {
   const a = new Replica(1);
   a.update([count(1n)]);
   expect(a.write(member('x'), overwrite)).toBe('type-mismatch');
@@ -213,7 +212,7 @@ test('a put and a value that merges by itself do not replace each other unless o
   expect([a.update([count(1n)]), a.shown]).toEqual(['write', '1']);
 });
 
-test('a put and an update that race are both shown, and a deletion ends it', () => {
+test('a concurrent put and update are both visible until a delete', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(1n)]);
   b.write(member('x'), overwrite);
@@ -232,7 +231,7 @@ test('a put and an update that race are both shown, and a deletion ends it', () 
   ]);
 });
 
-test('where the last write wins, an earlier put does not come back beside an update', () => {
+test('with last-write-wins, an earlier put does not reappear after an update', () => {
   const [a, b] = [new Replica(1, 'last-write-wins'), new Replica(2, 'last-write-wins')];
   a.write(member('x'), overwrite);
   b.take(a);
@@ -242,7 +241,7 @@ test('where the last write wins, an earlier put does not come back beside an upd
   expect(a.shown).toBe('1 deletion');
 });
 
-test('removals need what a quorum holds, or a context that the replica has reached', () => {
+test('a removal needs a quorum or a context that the replica has reached', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   a.update([count(1n, 'x'), count(1n, 'y')]);
   const alone = { hasQuorum: false };
@@ -257,7 +256,7 @@ test('removals need what a quorum holds, or a context that the replica has reach
   expect(a.shown).toBe('true 2');
 });
 
-test('a removal needs what a quorum holds where its context has epochs that are closed only elsewhere', () => {
+test('a removal needs a quorum if its context has epochs that are compacted only elsewhere', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   const add: Change = { path: [], type: 'set', change: { add: [member('m')], remove: [] } };
   const drop: Change = { path: [], type: 'set', change: { add: [], remove: [member('m')] } };
@@ -269,7 +268,7 @@ test('a removal needs what a quorum holds where its context has epochs that are 
   expect([b.update([drop], { context }), b.shown]).toEqual(['write', '']);
 });
 
-test('a request counts once, also through another replica that has caught up', () => {
+test('applies a request once, even if it is retried on another replica that has caught up', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   const request = { requestId: id(1) };
   expect(a.update([count(1n)], request)).toBe('write');
@@ -281,7 +280,7 @@ test('a request counts once, also through another replica that has caught up', (
   expect([b.update([count(1n)], retry, { hasQuorum: false }), b.shown]).toEqual(['replayed', '1']);
 });
 
-test('a retry counts once after many other updates, if another replica remembers the first attempt', () => {
+test('deduplicates a late retry if another replica remembers the first attempt', () => {
   const [a, b] = [new Replica(1), new Replica(2)];
   for (let n = 1; n <= 34; n++) a.update([count(1n)], { requestId: id(n) });
   const attempt = { replica: replicaId(1), epoch: 1, counter: 1 };
@@ -291,7 +290,7 @@ test('a retry counts once after many other updates, if another replica remembers
   expect([b.update([count(1n)], retry, { attempt }), b.shown]).toEqual(['replayed', '34']);
 });
 
-test('a value may have so many members and fields, and one that has more can only shrink', () => {
+test('limits members and fields, and lets an oversized value only shrink', () => {
   const a = new Replica(1);
   const add = (...names: string[]): Change => ({
     path: [],

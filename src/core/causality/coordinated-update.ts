@@ -1,9 +1,8 @@
 /**
- * What an update makes of the record that its coordinating replica holds. It does for values that merge by themselves what
- * coordinated-write.ts does for others. The states of the types and their merging are in core/crdt.
+ * Applies a CRDT update to the coordinating replica's record, as coordinated-write.ts does for plain values.
  *
- * A replica can only remove what it holds, and can only count a retry once if it knows the first attempt. So removals without a
- * context, and retries, need a replica that has caught up with a quorum.
+ * A replica can only remove elements that it has, and can only deduplicate a retry if it has seen the first attempt. Retries, and
+ * removals without a context, therefore need a replica that has caught up with a quorum.
  */
 
 import { type Change, sizeOf } from '../crdt/fields.ts';
@@ -32,27 +31,24 @@ import {
 } from './record.ts';
 
 export interface UpdateIntent extends Update {
-  /** What removals affect. `undefined`: everything that a quorum of replicas holds. */
+  /** The state that removals apply to. If undefined, they apply to everything that a quorum of replicas has. */
   readonly context: CausalContext | undefined;
-  /** It may have been sent before. */
+  /** True if the request may have been sent before. */
   readonly isRetry: boolean;
-  /**
-   * Updates that are made after this one in the same write of the record, as far as possible. `canJoin` is true for all of them.
-   */
+  /** Further updates to batch into the same record write where possible. All of them satisfy `canJoin`. */
   readonly others?: readonly UpdateIntent[];
 }
 
 export interface UpdateRules extends WriteRules {
-  /** Members and fields in total that a value may have. */
+  /** The maximum total number of members and fields in a value. */
   readonly membersMax: number;
-  /** An earlier attempt at the same request that another replica remembers. */
+  /** An earlier attempt at this request, reported by another replica. */
   readonly attempt?: Dot | undefined;
 }
 
-/** What a client wants of a key: a put, a deletion, a touch or an update. */
+/** A put, delete, touch or update. */
 export type ClientIntent = WriteIntent | UpdateIntent;
 
-/** What a client's write makes of the record, whichever kind it is. */
 export function decide(
   local: VersionedRecord | undefined,
   intent: ClientIntent,
@@ -65,7 +61,7 @@ export function decide(
     : decision;
 }
 
-/** Whether an update needs nothing but the record that its replica holds. */
+/** Returns true if the update can be batched, because it depends only on the local record. */
 export function canJoin({ changes, context, isRetry }: UpdateIntent): boolean {
   return !isRetry && context === undefined && changes.length > 0 && !changes.some(removesSeen);
 }
@@ -74,7 +70,7 @@ function withOthers(first: MadeWrite, others: readonly UpdateIntent[], rules: Up
   let { record } = first;
   const made: (MadeUpdate | undefined)[] = [{ dot: first.dot, context: first.context, state: record.state }];
   for (const other of others) {
-    // What the replica was told of an earlier attempt concerns only the first update.
+    // The reported earlier attempt applies only to the first update.
     const next = decideUpdate(record, other, { ...rules, attempt: undefined, hasQuorum: false });
     if (next.kind === 'write') record = next.record;
     made.push(
@@ -108,7 +104,7 @@ export function decideUpdate(
   const known = local?.clock ?? emptyClock;
   const removes = changes.some(removesSeen);
   const seen = withKnownEpochs(context ?? emptyContext, known);
-  // Of epochs that are closed only elsewhere, the clock does not say whether all their writes are here.
+  // If the context has epochs that are compacted only elsewhere, the local clock can't show that all their writes are here.
   const isTold = context !== undefined && seen === context;
   const needsQuorum = (removes && !isTold) || intent.isRetry;
   const isReached = !removes || clockReaches(known, seen);
@@ -122,16 +118,16 @@ export function decideUpdate(
   const next = updateState(state, intent, { dot, writtenAt, hasSeen }, rules.nowMicros);
   const size = sizeOf(next.fields);
   const grows = size > sizeOf(state?.fields ?? []);
-  // Removals always pass.
+  // Removals are always allowed.
   if (size > rules.membersMax && grows) return { kind: 'refused', why: 'too-many-members' };
-  // What is left of a plain value is a deletion, or has expired. Where the last write wins, no clock would keep it from coming back.
+  // Any remaining plain versions are tombstones or expired. Last-write-wins must keep them, or the old value could reappear.
   const versions = rules.bucket.conflictPolicy === 'last-write-wins' ? (local?.versions ?? []) : [];
   const record = { clock: withDot(known, dot), versions, state: next };
   const isRemoval = !grows && changes.length > 0 && changes.every(takesAway);
   return { kind: 'write', record, dot, context: contextOf(record), isRemoval };
 }
 
-/** What the record, or this replica's memory, knows of the request. */
+/** Looks up the request in the record, then in this replica's request memory. */
 function earlierAttempt(
   record: VersionedRecord,
   requestId: Uint8Array,
@@ -145,10 +141,7 @@ function earlierAttempt(
   return requests?.memory.attemptSeen(requests.recordKey, requestId, record);
 }
 
-/**
- * Whether the change takes away what others may have changed. A removal from a once-set does not count, because it holds in any
- * case.
- */
+/** Returns true if the change is an observed removal. Removal from a once-set isn't one, because it is unconditional. */
 function removesSeen(change: Change): boolean {
   switch (change.type) {
     case 'remove':

@@ -70,15 +70,15 @@ function written(decision: WriteDecision): Version {
   return decision.record.versions.find((v) => v.dot === decision.dot) as Version;
 }
 
-// Columns: what is known, what is held, how it is written, and: dot, clock, versions, the answer's context.
+// Columns: name, record, causality, and the expected "dot: clock | versions | response context".
 test.for<[string, VersionedRecord | undefined, Causality, string]>([
-  ['overwrite of nothing', undefined, blind('overwrite'), 'a1: a1 | a1 | a1'],
+  ['overwrite a missing key', undefined, blind('overwrite'), 'a1: a1 | a1 | a1'],
   ['overwrite', record('a1 b1', 'a1 b1'), blind('overwrite'), 'a2: a2 b1 | a2 | a2 b1'],
-  ['add a sibling to nothing', undefined, blind('add-sibling'), 'a1: a1 | a1 | a1'],
+  ['add a sibling to a missing key', undefined, blind('add-sibling'), 'a1: a1 | a1 | a1'],
   ['add a sibling', record('a1 b1', 'a1 b1'), blind('add-sibling'), 'a2: a2 b1 | a1 a2 b1 | +a2'],
-  ['reject on nothing', undefined, blind('reject'), 'a1: a1 | a1 | a1'],
+  ['reject on a missing key', undefined, blind('reject'), 'a1: a1 | a1 | a1'],
   ['reject on a value', record('a1', 'a1'), blind('reject'), 'key-exists'],
-  ['reject on a deletion', record('a1', 'a1', { value: undefined }), blind('reject'), 'a2: a2 | a2 | a2'],
+  ['reject on a tombstone', record('a1', 'a1', { value: undefined }), blind('reject'), 'a2: a2 | a2 | a2'],
   ['reject on an expired value', record('a1', 'a1', { expiresAt: now }), blind('reject'), 'a2: a2 | a2 | a2'],
   [
     'reject on a value that is about to expire',
@@ -86,10 +86,20 @@ test.for<[string, VersionedRecord | undefined, Causality, string]>([
     blind('reject'),
     'key-exists',
   ],
-  ['with the context of all', record('a1 b1', 'a1 b1'), seen('a1 b1'), 'a2: a2 b1 | a2 | a2 b1'],
-  ['with the context of one', record('a1 b1', 'a1 b1'), seen('b1'), 'a2: a2 b1 | a1 a2 | b1 +a2'],
-  ['with the context of nothing', record('b1', 'b1'), seen(''), 'a1: a1 b1 | a1 b1 | a1'],
-  ['with a context of more than is held', record('a1', 'a1'), seen('a1 b9'), 'a2: a2 b9 | a2 | a2 b9'],
+  [
+    'with a context that covers all siblings',
+    record('a1 b1', 'a1 b1'),
+    seen('a1 b1'),
+    'a2: a2 b1 | a2 | a2 b1',
+  ],
+  [
+    'with a context that covers one sibling',
+    record('a1 b1', 'a1 b1'),
+    seen('b1'),
+    'a2: a2 b1 | a1 a2 | b1 +a2',
+  ],
+  ['with an empty context', record('b1', 'b1'), seen(''), 'a1: a1 b1 | a1 b1 | a1'],
+  ['with a context ahead of the record', record('a1', 'a1'), seen('a1 b9'), 'a2: a2 b9 | a2 | a2 b9'],
   [
     'with a single dot',
     record('a1 b3', 'b2 b3'),
@@ -97,17 +107,17 @@ test.for<[string, VersionedRecord | undefined, Causality, string]>([
     'a2: a2 b3 | a2 b2 | b1 +a2 +b3',
   ],
   [
-    'with a single dot that is not here',
+    'with a single dot that has not arrived',
     record('a1 b2', 'b2'),
     seen('b1', { dots: clock('b3') }),
     'context-not-reached',
   ],
-  ['with a single dot, holding nothing', undefined, seen('', { dots: clock('b3') }), 'context-not-reached'],
+  ['with a single dot and no record', undefined, seen('', { dots: clock('b3') }), 'context-not-reached'],
 ])('%s', ([, local, causality, expected]) => {
   expect(text(decide(local, causality))).toBe(expected);
 });
 
-test('what the writer had seen is kept with the version, without its dot', () => {
+test('stores the context with the version, without its own dot', () => {
   expect(written(decide(record('a1 b1', 'a1 b1'), seen('b1'))).clock).toEqual(clock('b1'));
   expect(written(decide(record('a1 b1', 'a1 b1'), blind('overwrite'))).clock).toEqual(clock('a1 b1'));
   expect(written(decide(record('a1 b1', 'a1 b1'), blind('add-sibling'))).clock).toEqual([]);
@@ -117,7 +127,7 @@ test.for<[string, string, 'writes' | 'conflict']>([
   ['all', 'a1 b1', 'writes'],
   ['more', 'a1 b2', 'writes'],
   ['less', 'a1', 'conflict'],
-])('an exact write with a context of %s', ([, known, expected]) => {
+])('an exact write whose context covers %s', ([, known, expected]) => {
   const causality: Causality = {
     kind: 'context',
     context: { ...emptyContext, clock: clock(known) },
@@ -133,24 +143,24 @@ const held = (count: number): VersionedRecord => {
 };
 
 test.for<[string, number, Causality, boolean]>([
-  ['one below the bound, one more', 3, blind('add-sibling'), true],
-  ['at the bound, one more', 4, blind('add-sibling'), false],
-  ['beyond it, one more', 5, blind('add-sibling'), false],
-  ['at the bound, one for one', 4, seen('b1'), true],
-  ['beyond it, one for one', 5, seen('b1'), true],
-  ['beyond it, one for all', 9, blind('overwrite'), true],
-])('siblings are bounded to 4: %s', ([, count, causality, passes]) => {
+  ['adding one below the limit', 3, blind('add-sibling'), true],
+  ['adding one at the limit', 4, blind('add-sibling'), false],
+  ['adding one above the limit', 5, blind('add-sibling'), false],
+  ['replacing one at the limit', 4, seen('b1'), true],
+  ['replacing one above the limit', 5, seen('b1'), true],
+  ['replacing all above the limit', 9, blind('overwrite'), true],
+])('with a limit of 4 siblings: %s', ([, count, causality, passes]) => {
   const decision = decide(held(count), causality, { siblingsMax: 4 });
   expect(decision.kind === 'refused' ? decision.why : 'passes').toBe(passes ? 'passes' : 'too-many-siblings');
 });
 
-test('siblings are not counted where the last write wins', () => {
+test('the sibling limit does not apply to last-write-wins', () => {
   expect(decide(held(1), blind('add-sibling'), { siblingsMax: 1, policy: 'last-write-wins' }).kind).toBe(
     'write',
   );
 });
 
-test('the same request again makes nothing, whatever else it says', () => {
+test('a retry writes nothing, regardless of its causality', () => {
   const local = record('a1 b1', 'b1', { requestId: request(1), value: Uint8Array.of(1) });
   for (const causality of [blind('overwrite'), blind('reject'), seen('a1 b1'), seen('')]) {
     const decision = decide(local, causality, { intent: { requestId: request(1) } });
@@ -159,13 +169,13 @@ test('the same request again makes nothing, whatever else it says', () => {
   }
 });
 
-test('a deletion is replayed like a value', () => {
+test('a delete is replayed like a put', () => {
   const local = record('b1', 'b1', { requestId: request(1), value: undefined });
   const intent = { requestId: request(1), value: undefined };
   expect(decide(local, blind('overwrite'), { intent }).kind).toBe('replayed');
 });
 
-test('another write under a request id that is held is refused', () => {
+test('rejects a different write with a known request ID', () => {
   const local = record('b1', 'b1', { requestId: request(1) });
   const again = (value: Uint8Array | undefined): string =>
     text(decide(local, blind('overwrite'), { intent: { requestId: request(1), value } }));
@@ -178,8 +188,8 @@ test.for<[string, (number | undefined)[], number | undefined]>([
   ['one', [2000], 2000],
   ['the latest of several', [2000, 3000], 3000],
   ['never, if one never expires', [2000, undefined], undefined],
-  ['not one that is over', [now], undefined],
-  ['the latest that is not over', [now - 1, 2000], 2000],
+  ['ignores an expired version', [now], undefined],
+  ['the latest among the live versions', [now - 1, 2000], 2000],
 ])('keeping the expiry: %s', ([, expiries, expected]) => {
   const versions = expiries.map(
     (expiresAt, i) => record('', `b${i + 1}`, { expiresAt }).versions[0] as Version,
@@ -189,7 +199,7 @@ test.for<[string, (number | undefined)[], number | undefined]>([
   expect(written(decision).expiresAt).toBe(expected);
 });
 
-test('a deletion has no expiry to keep, and what is not superseded has no say', () => {
+test('keeping the expiry ignores tombstones and versions that are not superseded', () => {
   const keep = { intent: { expiry: { kind: 'keep' } } } satisfies Setting;
   const deleted = record('b1', 'b1', { expiresAt: 2000, value: undefined });
   expect(written(decide(deleted, blind('overwrite'), keep)).expiresAt).toBeUndefined();
@@ -198,13 +208,13 @@ test('a deletion has no expiry to keep, and what is not superseded has no say', 
   expect(written(decide(undefined, blind('overwrite'), at)).expiresAt).toBe(77);
 });
 
-test('a write comes after all that is held and all that its writer had seen', () => {
+test('a write is timestamped after the record and its context', () => {
   expect(written(decide(record('b1', 'b1', { writtenAt: 5000 }), seen(''))).writtenAt).toBe(5001);
   expect(written(decide(undefined, seen('', { writtenAt: 6000 }))).writtenAt).toBe(6001);
   expect(written(decide(undefined, seen(''))).writtenAt).toBe(now);
 });
 
-test('where the last write wins the new one is all that stays', () => {
+test('last-write-wins keeps only the new version', () => {
   const local = record('b1', 'b1', { writtenAt: 5000 });
   for (const causality of [seen(''), blind('add-sibling'), blind('overwrite')]) {
     const decision = decide(local, causality, { policy: 'last-write-wins' });
@@ -212,15 +222,15 @@ test('where the last write wins the new one is all that stays', () => {
   }
 });
 
-test('a context of this very record leads to a dot that follows it', () => {
+test('a write with the current context gets the next dot', () => {
   const local = record('a1 b1', 'a1 b1');
   const causality: Causality = { kind: 'context', context: contextOf(local), exact: true };
   expect(text(decide(local, causality))).toBe('a2: a2 b1 | a2 | a2 b1');
 });
 
-test('keep expiry with a context waits until this replica has received what the context covers', () => {
+test('a write that keeps the expiry waits until the replica has reached its context', () => {
   const keep = { intent: { expiry: { kind: 'keep' } } } satisfies Setting;
-  // b1 expires, and only replica b and a third one hold it: here its expiry is not known.
+  // b1 has an expiry, but this replica hasn't received b1.
   expect(decide(undefined, seen('b1'), keep)).toEqual({ kind: 'refused', why: 'context-not-reached' });
   expect(decide(record('c1', 'c1'), seen('b1'), keep)).toEqual({
     kind: 'refused',
@@ -232,7 +242,7 @@ test('keep expiry with a context waits until this replica has received what the 
 /** `b.2`: replica 2 in epoch 2. */
 const inEpoch = (name: string, epoch: number, counter = 1): Dot => ({ ...dot(`${name}1`), epoch, counter });
 
-test('a context with closed epochs supersedes what is here of them, once the others were asked', () => {
+test('after catching up, a compacted context supersedes the local writes that it covers', () => {
   const [old, unread] = [inEpoch('b', 1), inEpoch('b', 3)];
   const version = {
     clock: [],
@@ -264,12 +274,12 @@ test('a context with closed epochs supersedes what is here of them, once the oth
   const made = write(false);
   if (made.kind === 'refused') expect.fail(made.why);
   expect(made.record.versions.map((held) => held.dot)).toEqual([made.dot, unread]);
-  // Nobody but a client says that epoch 2 is closed, so the record does not.
+  // Only the client claims that epoch 2 is compacted, so the record doesn't adopt that.
   expect(made.record.clock).toEqual([made.dot, old, unread]);
   expect(made.context.clock).toEqual([made.dot, ...context.clock]);
 });
 
-test('the answer to a retry covers closed epochs that the version does not name any more', () => {
+test('the response to a retry covers compacted epochs that the version omits', () => {
   const closed = inEpoch('b', 2, allWrites);
   const made = record('a1', 'a1', { requestId: request(1), value: Uint8Array.of(1) });
   const local = { ...made, clock: [...made.clock, closed] };
@@ -282,7 +292,7 @@ test('the answer to a retry covers closed epochs that the version does not name 
   expect(decision).toMatchObject({ kind: 'replayed', context: { clock: [dot('a1'), closed] } });
 });
 
-test('where the last write wins, a deletion that keeps what is later loses to it, whatever the clock says', () => {
+test('with last-write-wins, a backdated delete loses to a later write regardless of the clock', () => {
   const deletion = { value: undefined, keepsLater: true };
   const read = seen('b1', { writtenAt: 10 });
   const later = record('b1 b2', 'b2', { writtenAt: 12 });

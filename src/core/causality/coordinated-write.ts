@@ -1,6 +1,5 @@
 /**
- * What a write makes of the record that its coordinating replica holds. Every rule about contexts,
- * blind writes, retries and sibling bounds is decided here and nowhere else.
+ * Applies a write to the coordinating replica's record. All rules for contexts, blind writes, retries and sibling limits live here.
  */
 
 import { assert } from '../assert.ts';
@@ -43,32 +42,35 @@ export type Causality =
   | {
       readonly kind: 'context';
       readonly context: CausalContext;
-      /** Refuse when this replica holds a version that the context does not cover (Touch: it must not copy a stale value). */
+      /**
+       * Rejects the write if this replica has a version that the context doesn't cover. Touch uses it to avoid copying a stale
+       * value.
+       */
       readonly exact: boolean;
     }
   | { readonly kind: 'blind'; readonly mode: BlindWrite };
 
-/** An absolute time in microseconds, none, or the latest expiry among the versions that the write supersedes. */
+/** `keep` uses the latest expiry among the versions that the write supersedes. */
 export type Expiry =
   | { readonly kind: 'at'; readonly micros: number }
   | { readonly kind: 'never' }
   | { readonly kind: 'keep' };
 
 export interface WriteIntent {
-  /** The encoded value. `undefined`: a deletion. */
+  /** The encoded value, or undefined for a delete. */
   readonly value: Uint8Array | undefined;
   readonly causality: Causality;
   readonly expiry: Expiry;
   readonly requestId: Uint8Array | undefined;
-  /** Where the last write wins: date it right after what the writer has seen, so that later writes win. */
+  /** In last-write-wins buckets, backdates the write to just after its context, so that later writes win. */
   readonly keepsLater?: boolean;
 }
 
-/** One of several updates that were made in the same record write. */
+/** One update in a batched record write. */
 export interface MadeUpdate {
   readonly dot: Dot;
   readonly context: CausalContext;
-  /** What it made of the value, before those after it. */
+  /** The state right after this update. */
   readonly state: TypedState | undefined;
 }
 
@@ -76,17 +78,20 @@ export interface MadeWrite {
   readonly kind: 'write';
   readonly record: VersionedRecord;
   readonly dot: Dot;
-  /** What the writer has seen now: what it superseded, and its own write, but not the siblings that it never read. */
+  /** Covers this write and the versions that it superseded, but not siblings that the writer never read. */
   readonly context: CausalContext;
-  /** With `UpdateIntent.others`: this update and them, in their order. `undefined`: it has to be made alone. */
+  /** The results of this update and `UpdateIntent.others`, in order. An undefined entry must be applied separately. */
   readonly made?: readonly (MadeUpdate | undefined)[];
-  /** It only takes away from a value that merges by itself. So it passes where the record is too large, also if what it notes takes more room. */
+  /**
+   * True if the write only removes from a CRDT. It is then exempt from the record size limit, even if its metadata grows the
+   * record.
+   */
   readonly isRemoval?: boolean;
 }
 
 export type WriteDecision =
   | MadeWrite
-  /** The request id was seen before. Nothing new is made, but the record is sent out again so that the retry's level is met. */
+  /** A retry of a known request. Nothing is written, but the record is replicated again to meet the retry's consistency level. */
   | {
       readonly kind: 'replayed';
       readonly record: VersionedRecord;
@@ -96,9 +101,10 @@ export type WriteDecision =
   | {
       readonly kind: 'refused';
       /**
-       * `context-not-reached`: the context has a single dot that this replica has not received. A clock cannot say "without the
-       * actor's earlier writes", so the version would come back as a sibling of the write that superseded it. Catch up first. Or the
-       * context has closed epochs that are not closed here, and this replica has not asked the others yet.
+       * `context-not-reached` means that this replica must catch up first. Either the context has compacted epochs that aren't
+       * compacted here and the other replicas haven't been read yet, or it has a single dot that hasn't arrived. A clock can't
+       * cover that dot without the actor's earlier writes, so its version would later reappear as a sibling of the write that
+       * superseded it.
        */
       readonly why:
         | 'key-exists'
@@ -114,15 +120,17 @@ export interface WriteRules {
   readonly bucket: Pick<Bucket, 'conflictPolicy' | 'siblingsMax'>;
   readonly own: OwnReplica;
   readonly nowMicros: number;
-  /** What this replica remembers of the key's requests beyond the record. */
   readonly requests?: KeyRequests | undefined;
-  /** Whether closed epochs of a context that are not closed here have to be caught up with. Else the writer has seen of them what is here. */
+  /**
+   * True if the replica must catch up when the context has epochs that aren't compacted here. Otherwise the writer is assumed to
+   * have seen the local writes of those epochs.
+   */
   readonly needsClosed?: boolean;
-  /** Whether this replica has just merged what a quorum of replicas holds. */
+  /** True if this replica has just merged the records of a quorum. */
   readonly hasQuorum?: boolean;
-  /** Whether keys of this cluster may hold values that merge by themselves. */
+  /** True if keys in this cluster may hold CRDTs. */
   readonly hasStates?: boolean;
-  /** The hybrid clock's next time later than its argument. Called at most once, and only for a write that is made. */
+  /** See `HybridClock.tick`. Called at most once, and only for an accepted write. */
   tick(after: number): number;
 }
 
@@ -138,7 +146,7 @@ export function decideWrite(
     const earlier = versionOfRequest(local, requestId);
     if (earlier !== undefined) {
       if (!sameBody(earlier.value, value)) return { kind: 'refused', why: 'request-id-reused' };
-      // The clock of the earlier version leaves out closed epochs, but the context of the retry has them.
+      // The earlier version's clock omits compacted epochs, so take them from the retry's context.
       const sent = causality.kind === 'context' ? causality.context.clock : emptyClock;
       const seen = { clock: joinClocks(earlier.clock, sent), dots: [], writtenAt: earlier.writtenAt };
       const context = contextAfterWrite(seen, earlier.dot, earlier.writtenAt);
@@ -169,10 +177,10 @@ export function decideWrite(
   const isBehind =
     (seen !== told && rules.needsClosed === true) ||
     seen.dots.some((single) => !covers(known, single) && !covers(seen.clock, single));
-  // In last-write-wins buckets, contexts supersede nothing.
+  // In last-write-wins buckets, contexts don't supersede anything.
   if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
   if (causality.kind === 'context' && intent.expiry.kind === 'keep' && !clockReaches(known, seen)) {
-    // The write wants to keep the expiry of a version that this replica may not have received. It has to catch up first.
+    // This replica may not have the version whose expiry the write keeps.
     return { kind: 'refused', why: 'context-not-reached' };
   }
   if ((value === undefined || causality.kind === 'context') && mustCatchUp(local, seen, intent, rules))
@@ -182,10 +190,9 @@ export function decideWrite(
   if (causality.kind === 'context' && causality.exact && superseded.length < held.length) {
     return { kind: 'refused', why: 'conflict' };
   }
-  // Counts the siblings that would remain, including this one. A write that leaves no more than there were resolves some, and is
-  // always accepted.
+  // A write that doesn't increase the number of siblings is always accepted, so that conflicts can be resolved.
   if (!lastWriteWins && held.length - superseded.length + 1 > rules.bucket.siblingsMax) {
-    // Counted in the way that readers see them: each request once.
+    // Count siblings as readers see them, once per request.
     const kept = held.filter((version) => !superseded.includes(version));
     const siblings = distinctVersions({ versions: kept }).length + 1;
     if (siblings > rules.bucket.siblingsMax && siblings > distinctVersions({ versions: held }).length)
@@ -193,9 +200,9 @@ export function decideWrite(
   }
 
   const actor = coordinatingActor(local?.clock, closureOf(seen), rules.own);
-  // Counters are contiguous: an actor is continued only if this record knows all its writes, and a new epoch starts at 1.
+  // Counters are contiguous: an actor is reused only if this record covers all its writes, and a new epoch starts at 1.
   const counter = counterOf(known, actor) + 1;
-  assert(counter < 2 ** 53 - 1, 'a store that writes is not lost, and its newest epoch is open');
+  assert(counter < 2 ** 53 - 1, 'the current epoch of a live store is never compacted');
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
   const isDatedBack = lastWriteWins && intent.keepsLater === true;
   const writtenAt = isDatedBack ? seen.writtenAt + 1 : rules.tick(latestWrittenAt(seen, local));
@@ -219,10 +226,9 @@ export function decideWrite(
 }
 
 /**
- * Whether a deletion, or a put with a context, has to wait for what its writer has seen, because the key may have a counter.
- * Removing a counter records how much was counted. So a deletion needs to know what was counted: if this replica does not know
- * the key, that is what a quorum holds. A put must not replace a counter. Its replica asks the others once, and shows what it has
- * missed as a sibling.
+ * Returns true if a delete, or a put with a context, must catch up with its writer because the key may hold a counter. Deleting a
+ * counter records its total, so the delete needs that total, from a quorum if the key is unknown here. A put must not replace a
+ * counter, so the replica reads the other replicas once and exposes anything it missed as a sibling.
  */
 function mustCatchUp(
   local: VersionedRecord | undefined,
@@ -246,12 +252,12 @@ function hasValue(local: VersionedRecord | undefined): boolean {
   return local?.versions.some(({ value }) => value !== undefined) === true;
 }
 
-/** Everything that the writer has seen: its context, or for a blind overwrite what this replica holds. */
+/** Returns the writer's context, or the local record's context for a blind overwrite. */
 function seenBy(causality: Causality, local: VersionedRecord | undefined): CausalContext {
   if (causality.kind === 'context') return causality.context;
   switch (causality.mode) {
     case 'overwrite':
-    case 'reject': // nothing live is there: supersede the deletions
+    case 'reject': // no live value exists, so supersede the tombstones
       return contextOf(local);
     case 'add-sibling':
       return emptyContext;
@@ -259,8 +265,8 @@ function seenBy(causality: Causality, local: VersionedRecord | undefined): Causa
 }
 
 /**
- * The context, with closed epochs only if they are also closed here. A client could make up others, and hide writes that have yet
- * to come. For the other epochs, the writer has seen what is known here.
+ * Replaces the context's compacted entries that aren't compacted here with the local entries that they cover. Otherwise a client
+ * could forge a compacted entry and hide future writes.
  */
 export function withKnownEpochs(seen: CausalContext, known: VectorClock): CausalContext {
   if (!hasClosed(seen.clock)) return seen;
@@ -290,7 +296,7 @@ function expiresAt(
     case 'keep': {
       let latest: number | undefined;
       for (const version of superseded) {
-        // An expired version reads as a deletion. Keeping its expiry would write a value that nobody ever reads.
+        // Skip expired versions, or the new value would already be expired.
         if (!isLive(version, nowMicros)) continue;
         if (version.expiresAt === undefined) return undefined;
         if (latest === undefined || version.expiresAt > latest) latest = version.expiresAt;
@@ -301,8 +307,8 @@ function expiresAt(
 }
 
 /**
- * Why a write must not make this record of `bytes`, or `undefined`. A write that does not grow the record (`bytesBefore`, 0 for
- * nothing) is always accepted. Otherwise nobody could resolve a record that merges have grown.
+ * Returns the size limit that the record exceeds, if any. A write that doesn't grow the record is always accepted, so that clients
+ * can resolve a record that merges have made too large. `bytesBefore` is 0 for a new key.
  */
 export function exceedsBounds(
   record: VersionedRecord,

@@ -24,20 +24,24 @@ const of = (bytes: Uint8Array, ignoresRequests = false): boolean =>
 
 test.each([
   { what: 'a value', record, isStored: true },
-  { what: 'a deletion', record: { ...record, versions: [{ ...version, value: undefined }] }, isStored: true },
+  {
+    what: 'a tombstone',
+    record: { ...record, versions: [{ ...version, value: undefined }] },
+    isStored: true,
+  },
   { what: 'siblings', record: { ...record, versions: [sibling, version] }, isStored: false },
   { what: 'a write of this replica', record: { ...record, clock: [ownDot, dot] }, isStored: false },
-])('$what is stored as it came: $isStored', ({ record: copied, isStored }) => {
+])('$what is stored without decoding: $isStored', ({ record: copied, isStored }) => {
   expect(of(encodeRecord(copied, crc32))).toBe(isStored);
 });
 
-test('a request is to be remembered, unless there is no room', () => {
+test('decodes a record with a request ID unless requests are ignored', () => {
   const asked = { ...version, requestId: new Uint8Array(16) };
   const bytes = encodeRecord({ ...record, versions: [asked] }, crc32);
   expect([of(bytes), of(bytes, true)]).toEqual([false, true]);
 });
 
-test('a record that has changed on its way is refused', () => {
+test('rejects a corrupt record', () => {
   const bytes = encodeRecord(record, crc32);
   for (let at = 1; at < bytes.length; at++) {
     const corrupt = new Uint8Array(bytes);

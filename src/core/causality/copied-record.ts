@@ -1,20 +1,18 @@
 /**
- * Decides which records a replica can store without reading them if it has nothing for their keys. That applies to nearly all
- * records that it copies from others.
+ * A fast path for storing a copied record without decoding it, if the key doesn't exist locally. Nearly all copied records qualify.
  */
 
 import { ByteReader, type Crc32, MalformedError } from '../binary.ts';
 import type { ReplicaId } from '../identity.ts';
 
-/** The format of records without closed epochs and without a value that merges by itself. record-codec.ts defines the bytes. */
+/** The format without compacted epochs or a CRDT. See record-codec.ts. */
 const plainFormat = 1;
 const crcLength = 4;
 const flagRequestId = 2;
 
 /**
- * Whether `receiveRecord` would certainly return the encoded record unchanged, and `RequestMemory.learn` would find nothing in
- * it. That is the case if it has one version without a request id, and its clock does not name this replica. `ignoresRequests`:
- * request ids do not matter. Throws MalformedError if the checksum does not match.
+ * Returns true if `receiveRecord` would return the record unchanged and `RequestMemory.learn` would ignore it: it has one version,
+ * no request ID (unless `ignoresRequests`), and a clock without this replica. Throws MalformedError on a checksum mismatch.
  */
 export function isStoredAsCopied(
   bytes: Uint8Array,

@@ -33,7 +33,7 @@ import {
 } from './record-codec.ts';
 
 describe('record codec', () => {
-  /** The bytes of format 1. This file may never change: a store written by any release must stay readable. */
+  /** The bytes of format 1. This file must never change, because every release's stores must stay readable. */
   const golden: Record<string, string> = JSON.parse(
     readFileSync(new URL('../../../test/golden/records.json', import.meta.url), 'utf8'),
   );
@@ -95,7 +95,7 @@ describe('record codec', () => {
     expect(Object.keys(golden)).toEqual(Object.keys(samples));
   });
 
-  test.for(Object.entries(samples))('%s has its golden bytes, and comes back from them', ([name, record]) => {
+  test.for(Object.entries(samples))('%s round-trips through its golden bytes', ([name, record]) => {
     const bytes = encodeRecord(record, crc32);
     expect(toHex(bytes)).toBe(golden[name]);
     expect(encodedLength(record)).toBe(bytes.length);
@@ -105,7 +105,7 @@ describe('record codec', () => {
   });
 
   test.for(Object.entries(samples))(
-    '%s: truncated, with a tail, or with any bit flipped, it is refused',
+    'rejects %s if it is truncated, extended or has any bit flipped',
     ([, record]) => {
       const bytes = encodeRecord(record, crc32);
       for (let length = 0; length < bytes.length; length++) {
@@ -127,10 +127,10 @@ describe('record codec', () => {
   const b = [2, 0, 0, 0, 0, 0, 0, 0];
 
   test.for<[string, number[], RegExp]>([
-    ['another format', [5, 0, 0], /format 5/],
-    ['a number in a longer form than needed', [1, 0x80, 0, 0], /longer form/],
+    ['an unknown format', [5, 0, 0], /format 5/],
+    ['a non-canonical varint', [1, 0x80, 0, 0], /not minimally encoded/],
     ['a number of more than 53 bits', [1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 0], /53 bits/],
-    ['a number without end', [1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0], /53 bits/],
+    ['an unterminated varint', [1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0], /53 bits/],
     ['a replica of more than 53 bits', [1, 1, 0, 0, 0, 0, 0, 0, 0x20, 0, 1, 1, 0], /53 bits/],
     ['replica 0', [1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 0], /actor/],
     ['epoch 0', [1, 1, ...a, 0, 1, 0], /actor/],
@@ -138,17 +138,17 @@ describe('record codec', () => {
     ['counter 0', [1, 1, ...a, 1, 0, 0], /counter/],
     ['a counter above 2^52', [1, 1, ...a, 1, 0x81, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x08, 0], /counter/],
     ['actors out of order', [1, 2, ...b, 1, 1, ...a, 1, 1, 0], /order/],
-    ['an actor twice', [1, 2, ...a, 1, 1, ...a, 1, 2, 0], /order/],
-    ['too many actors', [1, 0xa1, 0x8d, 0x06, 0], /clock of 100001/],
-    ['too many versions', [1, 0, 0xa1, 0x8d, 0x06], /100001 versions/],
-    ['a dot of no actor', [1, 1, ...a, 1, 1, 1, 1, 1, 1, 0, 1], /does not cover/],
-    ['a dot beyond the clock', [1, 1, ...a, 1, 1, 1, 0, 2, 1, 0, 1], /does not cover/],
-    ['a dot of counter 0', [1, 1, ...a, 1, 1, 1, 0, 0, 1, 0, 1], /does not cover/],
+    ['a duplicate actor', [1, 2, ...a, 1, 1, ...a, 1, 2, 0], /order/],
+    ['too many actors', [1, 0xa1, 0x8d, 0x06, 0], /too many entries: 100001/],
+    ['too many versions', [1, 0, 0xa1, 0x8d, 0x06], /too many versions: 100001/],
+    ['a dot with an unknown actor', [1, 1, ...a, 1, 1, 1, 1, 1, 1, 0, 1], /not covered/],
+    ['a dot beyond the clock', [1, 1, ...a, 1, 1, 1, 0, 2, 1, 0, 1], /not covered/],
+    ['a dot with counter 0', [1, 1, ...a, 1, 1, 1, 0, 0, 1, 0, 1], /not covered/],
     ['unknown flags', [1, 1, ...a, 1, 1, 1, 0, 1, 8, 0, 1], /flags 8/],
     [
-      'a version that has seen what its record has not',
+      'a version clock that the record clock does not cover',
       [1, 1, ...a, 1, 1, 1, 0, 1, 1, 1, 0, 2, 1],
-      /does not cover/,
+      /not covered/,
     ],
     [
       'a version clock longer than the record clock',
@@ -161,10 +161,10 @@ describe('record codec', () => {
       /out of order/,
     ],
     ['versions out of order', [1, 1, ...a, 1, 2, 2, 0, 2, 1, 0, 1, 0, 1, 1, 0, 1], /versions out of order/],
-    ['a version twice', [1, 1, ...a, 1, 1, 2, 0, 1, 1, 0, 1, 0, 1, 1, 0, 1], /versions out of order/],
+    ['a duplicate version', [1, 1, ...a, 1, 1, 2, 0, 1, 1, 0, 1, 0, 1, 1, 0, 1], /versions out of order/],
     ['a value longer than the record', [1, 1, ...a, 1, 1, 1, 0, 1, 0, 0, 1, 9, 7], /truncated/],
     ['bytes after the last version', [1, 0, 0, 0], /after the last/],
-  ])('with a right checksum, %s is refused', ([, body, problem]) => {
+  ])('rejects %s despite a valid checksum', ([, body, problem]) => {
     const writer = new ByteWriter(body.length + 4);
     writer.raw(Uint8Array.from(body));
     writer.u32(crc32(Uint8Array.from(body)));
@@ -173,7 +173,7 @@ describe('record codec', () => {
     expect(decode).toThrow(problem);
   });
 
-  test('a record whose clock does not cover a version is a programming mistake', () => {
+  test('encoding asserts that the clock covers every version', () => {
     expect(() => encodeRecord({ clock: [], versions: [version(dot(1, 1, 1))] }, crc32)).toThrow(/I1/);
   });
 });
@@ -196,17 +196,17 @@ describe('context token', () => {
     return result.kind === 'invalid' ? result.problem : 'none';
   }
 
-  test.for([emptyContext, sample])('comes back as it was', (context) => {
+  test.for([emptyContext, sample])('round-trips', (context) => {
     const token = encodeContext(context, binding, crc32);
     expect(token.length).toBe(contextLength(context));
     expect(decodeContext(token, binding, crc32)).toEqual({ kind: 'context', context });
   });
 
-  test('is refused for another key', () => {
+  test('is rejected for another key', () => {
     expect(problemOf(encodeContext(sample, binding, crc32), new Uint8Array(8))).toContain('another key');
   });
 
-  test('is refused with any bit flipped, at any length but its own, and with a tail', () => {
+  test('is rejected if it is truncated, extended or has any bit flipped', () => {
     const token = encodeContext(sample, binding, crc32);
     for (let bit = 0; bit < token.length * 8; bit++) {
       const corrupt = token.slice();
@@ -219,8 +219,8 @@ describe('context token', () => {
     expect(problemOf(Uint8Array.of(...token, 0))).not.toBe('none');
   });
 
-  test(`may have ${contextBytesMax} bytes, and not one more`, () => {
-    // 13 bytes an entry with counters of 4 bytes; the last entry's epoch fills up.
+  test(`is limited to exactly ${contextBytesMax} bytes`, () => {
+    // Each entry takes 13 bytes with a 4-byte counter. The last entry's epoch pads the token.
     const clockOf = (lastEpoch: number): Dot[] => [
       ...Array.from({ length: 312 }, (_, i) => dot(i + 1, 1, 2 ** 27)),
       dot(1000, lastEpoch, 2 ** 28),
@@ -244,11 +244,11 @@ describe('context token', () => {
     ['the largest revision of a linearizable key', { ...emptyContext, clock: [dot(1, 1, 2 ** 52)] }, true],
     ['the year 2112', { ...emptyContext, writtenAt: 2 ** 52 }, true],
     ['later', { ...emptyContext, writtenAt: 2 ** 52 + 1 }, false],
-  ])('forged numbers leave room to go on: %s', ([, context, isValid]) => {
+  ])('limits forged numbers: %s', ([, context, isValid]) => {
     expect(problemOf(encodeContext(context, binding, crc32)) === 'none').toBe(isValid);
   });
 
-  test('a clock out of order is refused although its checksum is right', () => {
+  test('rejects an unsorted clock despite a valid checksum', () => {
     const writer = new ByteWriter(64);
     writer.u8(1);
     writer.raw(binding);
@@ -259,7 +259,7 @@ describe('context token', () => {
     expect(problemOf(writer.bytes.subarray(0, writer.length))).toContain('order');
   });
 
-  test('the context of a record covers all that it has seen, and its latest time', () => {
+  test('the context of a record has its clock and latest timestamp', () => {
     const rest = { clock: [], value: undefined, expiresAt: undefined, requestId: undefined };
     const versions = [3, 9, 4].map((writtenAt, i) => ({ ...rest, writtenAt, dot: dot(1, 1, i + 1) }));
     expect(contextOf({ clock: [dot(1, 1, 3)], versions })).toEqual({
@@ -271,21 +271,21 @@ describe('context token', () => {
   });
 
   test.for<[string, CausalContext, Dot, CausalContext]>([
-    ['the first', emptyContext, dot(1, 1, 1), { clock: [dot(1, 1, 1)], dots: [], writtenAt: 8 }],
+    ['the first write', emptyContext, dot(1, 1, 1), { clock: [dot(1, 1, 1)], dots: [], writtenAt: 8 }],
     [
-      'the next of its actor',
+      'the next write of its actor',
       { ...emptyContext, clock: [dot(1, 1, 4)] },
       dot(1, 1, 5),
       { clock: [dot(1, 1, 5)], dots: [], writtenAt: 8 },
     ],
     [
-      'one past a sibling',
+      'a write that skips a sibling',
       { ...emptyContext, clock: [dot(1, 1, 3)] },
       dot(1, 1, 5),
       { clock: [dot(1, 1, 3)], dots: [dot(1, 1, 5)], writtenAt: 8 },
     ],
     [
-      'one that it had seen',
+      'a write that the context already covers',
       { ...emptyContext, clock: [dot(1, 1, 6)] },
       dot(1, 1, 5),
       { clock: [dot(1, 1, 6)], dots: [], writtenAt: 8 },
@@ -327,7 +327,7 @@ describe('context token', () => {
     }
   });
 
-  test('damaged tokens are refused, never misread', () => {
+  test('rejects corrupt tokens', () => {
     const tokens = contextTokens('c');
     const token = tokens.encode(
       { clock: [{ replica: replicaId(9), epoch: 1, counter: 4 }], dots: [], writtenAt: 7 },

@@ -1,23 +1,23 @@
 /**
- * The canonical bytes of a record, on disk and between replicas. Equal records are equal bytes, so a digest of the bytes
- * compares replicas, and repair falls silent (riak_kv#1189 hashed an unordered map, and repaired for ever).
+ * The canonical encoding of a record, on disk and between replicas. Equal records have equal bytes, so replicas can compare digests
+ * and repair terminates (riak_kv#1189 hashed an unordered map and repaired forever).
  *
- * Format 1, all of it fixed for ever: a new layout takes a new first byte.
+ * Format 1 is frozen. A new layout needs a new first byte.
  *
  *     u8 format = 1
  *     varint actors, then each: u64 replica, varint epoch, varint counter       the record's clock, ascending
  *     varint versions, then each, ascending by dot:
  *       varint actor index, varint counter                                      the dot
- *       u8 flags                                                                1 deletion, 2 request id, 4 expiry
+ *       u8 flags                                                                1 tombstone, 2 request ID, 4 expiry
  *       varint entries, then each: varint actor index, varint counter           the version's clock
- *       varint written-at, [16 bytes request id], [varint expires-at]
- *       [varint length, value]                                                  absent for a deletion
+ *       varint written-at, [16 bytes request ID], [varint expires-at]
+ *       [varint length, value]                                                  absent for a tombstone
  *     u32 CRC-32 of everything before it
  *
- * Format 2 is for records whose clock has closed entries (clock-codec.ts), and for no other. It differs in two places: the record's
- * clock has its second form; and where the actor index of a version's dot is that of a closed entry, the dot's epoch follows it.
+ * Format 2 is used if and only if the record's clock has compacted entries. That clock then uses the compacted form
+ * (clock-codec.ts), and if the actor index of a version's dot refers to a compacted entry, the dot's epoch follows the index.
  *
- * Formats 3 and 4 are formats 1 and 2 with a value that merges by itself, whose state (core/crdt/typed-state.ts) follows the versions.
+ * Formats 3 and 4 are formats 1 and 2 with a CRDT state (core/crdt/typed-state.ts) after the versions.
  */
 
 import {
@@ -57,7 +57,7 @@ import type { CausalContext, Version, VersionedRecord } from './record.ts';
 
 const format = 1;
 const closedFormat = 2;
-/** Added to the format of a record that has a state. */
+/** Added to the format number if the record has a CRDT state. */
 const withState = 2;
 const crcLength = 4;
 const requestIdLength = 16;
@@ -65,7 +65,7 @@ const flagDeletion = 1;
 const flagRequestId = 2;
 const flagExpiry = 4;
 
-/** More versions than any record within its size limit can have. Protects the decoder, and is not a policy. */
+/** A sanity limit for the decoder. No record within the size limit can have this many versions. */
 const versionsMax = 100_000;
 
 export function encodeRecord(record: VersionedRecord, crc32: Crc32): Uint8Array {
@@ -86,15 +86,15 @@ export function encodeRecord(record: VersionedRecord, crc32: Crc32): Uint8Array 
 }
 
 /**
- * Decodes and checks everything: format, checksum, order, I1. Values are views of `bytes`. Without `crc32`, the bytes must just
- * have passed a checksum, like those that a store returns. Throws MalformedError.
+ * Decodes a record and validates its format, checksum, order and invariant I1, or throws MalformedError. Values are views of
+ * `bytes`. Omit `crc32` only for bytes that have just been verified, such as those that a store returns.
  */
 export function decodeRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord {
   const reader = openChecked(bytes, crc32);
   const hasClosed = hasClosedClock(bytes);
   const clock = hasClosed ? readClosedClock(reader) : readClock(reader);
   const count = reader.varint();
-  if (count > versionsMax) throw new MalformedError(`record of ${count} versions`);
+  if (count > versionsMax) throw new MalformedError(`record has too many versions: ${count}`);
   const versions: Version[] = [];
   for (let i = 0; i < count; i++) {
     const version = readVersion(reader, clock, hasClosed);
@@ -105,35 +105,32 @@ export function decodeRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord 
     versions.push(version);
   }
   const state = hasState(bytes) ? decodeState(new StateReader(reader, clock)) : undefined;
-  if (reader.remaining !== 0) throw new MalformedError('bytes after the last version');
+  if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the last version');
   if (hasClosed && withoutClosed(versions, clock) !== versions)
-    throw new MalformedError('a version clock with a closed epoch');
+    throw new MalformedError('version clock contains a compacted epoch');
   return state === undefined ? { clock, versions } : { clock, versions, state };
 }
 
-/** Whether the clock of an encoded record has its second form. */
 function hasClosedClock([first]: Uint8Array): boolean {
   return (first as number) % withState === 0;
 }
 
-/** Whether an encoded record has a value that merges by itself. */
 function hasState([first]: Uint8Array): boolean {
   return (first as number) > withState;
 }
 
-/** Only the clock of an encoded record, for callers that store the record without reading more of it. Checks the checksum. */
+/** Verifies the checksum and decodes only the record's clock. */
 export function decodeRecordClock(bytes: Uint8Array, crc32: Crc32): VectorClock {
   const reader = openChecked(bytes, crc32);
   return hasClosedClock(bytes) ? readClosedClock(reader) : readClock(reader);
 }
 
-/** Exact length of `encodeRecord(record)` in bytes. */
 export function encodedLength(record: VersionedRecord): number {
   const { clock, state } = record;
   return lengthOf(record, clockLength(clock)) + (state === undefined ? 0 : encodedState(state, clock).length);
 }
 
-/** Of a record without its state. `openLength`: that of `clockLength`. */
+/** Excludes the CRDT state. `openLength` is the result of `clockLength`. */
 function lengthOf({ clock, versions }: VersionedRecord, openLength: number): number {
   const hasClosed = openLength === 0;
   let length = 1 + crcLength + varintLength(versions.length);
@@ -157,7 +154,7 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
 const scratch = new ScratchWriter();
 const nothing = new Uint8Array(0);
 
-/** Valid until the next call. Measuring a state is as much work as writing it. */
+/** The result is valid until the next call. Measuring a state would cost as much as encoding it. */
 function encodedState(state: TypedState, clock: VectorClock): Uint8Array {
   scratch.clear();
   encodeState(state, new StateWriter(scratch, clock));
@@ -206,7 +203,8 @@ function writeVersion(writer: ByteWriter, clock: VectorClock, hasClosed: boolean
 function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean): Version {
   const dot = hasClosed ? readDot(reader, clock) : readEntry(reader, clock);
   const flags = reader.u8();
-  if (flags > (flagDeletion | flagRequestId | flagExpiry)) throw new MalformedError(`version flags ${flags}`);
+  if (flags > (flagDeletion | flagRequestId | flagExpiry))
+    throw new MalformedError(`invalid version flags ${flags}`);
   const seen = readVersionClock(reader, clock);
   const writtenAt = reader.varint();
   const requestId = flags & flagRequestId ? reader.view(requestIdLength) : undefined;
@@ -217,7 +215,7 @@ function readVersion(reader: ByteReader, clock: VectorClock, hasClosed: boolean)
 
 function readVersionClock(reader: ByteReader, clock: VectorClock): VectorClock {
   const count = reader.varint();
-  if (count > clock.length) throw new MalformedError('version knows more actors than its record');
+  if (count > clock.length) throw new MalformedError('version clock has more actors than its record');
   const entries: Dot[] = [];
   for (let i = 0; i < count; i++) {
     const entry = readEntry(reader, clock);
@@ -230,18 +228,18 @@ function readVersionClock(reader: ByteReader, clock: VectorClock): VectorClock {
   return entries;
 }
 
-/** Like `readEntry`, but the actor's epoch may be closed. */
+/** Like `readEntry`, but the actor's epoch may be compacted. */
 function readDot(reader: ByteReader, clock: VectorClock): Dot {
   const known = clock[reader.varint()];
   if (known === undefined || !isClosed(known)) return readCounter(reader, known);
   const epoch = reader.varint();
   const counter = reader.varint();
   if (epoch === 0 || epoch > known.epoch || counter === 0 || counter > counterMax)
-    throw new MalformedError('a dot that the clock does not cover');
+    throw new MalformedError('dot is not covered by the clock');
   return { replica: known.replica, epoch, counter };
 }
 
-/** A dot, given by the index of its actor in the record's clock. The clock must cover the dot (I1). */
+/** Reads an actor index and a counter. The record's clock must cover the resulting dot (I1). */
 function readEntry(reader: ByteReader, clock: VectorClock): Dot {
   return readCounter(reader, clock[reader.varint()]);
 }
@@ -249,7 +247,7 @@ function readEntry(reader: ByteReader, clock: VectorClock): Dot {
 function readCounter(reader: ByteReader, known: Dot | undefined): Dot {
   const counter = reader.varint();
   if (known === undefined || counter === 0 || counter > known.counter) {
-    throw new MalformedError('a dot that the clock does not cover');
+    throw new MalformedError('dot is not covered by the clock');
   }
   return counter === known.counter ? known : { replica: known.replica, epoch: known.epoch, counter };
 }
@@ -269,31 +267,30 @@ function closedIndexOf(clock: VectorClock, dot: Dot): number {
 }
 
 /**
- * The context that a client gets with every answer and sends back with its next write: opaque to it, and bound to one
- * key of one cluster, because a clock of another key would supersede values that nobody read.
+ * A context token is opaque to clients. It is bound to one key of one cluster, because another key's clock would supersede values
+ * that the client never read.
  *
- * Format 1: u8 format, 8 bytes binding, varint latest written-at, the clock, the single dots in the form of a clock, u32
- * CRC-32. The checksum finds damage; it is no signature (see SECURITY.md). Format 2 has a clock with closed entries.
+ * Format 1: u8 format, 8 bytes binding, varint latest written-at, the clock, the single dots encoded as a clock, u32 CRC-32. Format
+ * 2 has a compacted clock. The checksum detects corruption but isn't a signature (see SECURITY.md).
  */
 const tokenFormat = 1;
 const closedTokenFormat = 2;
 const bindingLength = 8;
 
-/**
- * A token is not a signature, so its numbers are limited. With greater ones, a forged token could leave the store no number to
- * continue from. No key is written 2^48 times.
- */
+/** Tokens aren't signed, so this limit keeps a forged token from exhausting a store's counters. No key is written 2^48 times. */
 const tokenCounterMax = 2 ** 48;
 
-/** Whether a client may name this write. Revisions of linearizable keys skip ahead, and no store continues from one that a client names. */
+/**
+ * Returns true if a client may send this dot. Linearizable revisions can be larger: they skip ahead, and never continue from a
+ * client's value.
+ */
 export function isCounterInBounds({ replica, counter }: Dot): boolean {
   return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);
 }
 
-/** Largest token, in bytes: about 300 actors. */
+/** Enough for about 300 actors. */
 export const contextBytesMax = 4096;
 
-/** Length in bytes of the token for `context`. */
 export function contextLength(context: CausalContext): number {
   return tokenLength(context, clockLength(context.clock));
 }
@@ -303,7 +300,7 @@ function tokenLength({ clock, dots, writtenAt }: CausalContext, openLength: numb
   return 1 + bindingLength + varintLength(writtenAt) + length + clockLength(dots) + crcLength;
 }
 
-/** `binding`: 8 bytes of a hash over cluster, bucket and key. */
+/** `binding` is an 8-byte hash of the cluster, bucket and key. */
 export function encodeContext(context: CausalContext, binding: Uint8Array, crc32: Crc32): Uint8Array {
   const openLength = clockLength(context.clock);
   const hasClosed = openLength === 0;
@@ -322,15 +319,15 @@ export type DecodedContext =
   | { readonly kind: 'context'; readonly context: CausalContext }
   | { readonly kind: 'invalid'; readonly problem: string };
 
-/** Never throws. Tokens come from clients, so a problem with one is a normal result. */
+/** Returns problems instead of throwing, because tokens are untrusted client input. */
 export function decodeContext(token: Uint8Array, binding: Uint8Array, crc32: Crc32): DecodedContext {
   if (token.length > contextBytesMax) return unreadable(`${token.length} bytes (at most ${contextBytesMax})`);
   if (token.length < 1 + bindingLength + 3 + crcLength) return unreadable('truncated');
   if (token[0] !== tokenFormat && token[0] !== closedTokenFormat)
-    return unreadable('made by another version of Kindred, or damaged');
+    return unreadable('it is corrupt or from another version of Kindred');
   const bodyLength = token.length - crcLength;
   if (crc32(token.subarray(0, bodyLength)) >>> 0 !== new ByteReader(token, bodyLength).u32()) {
-    return unreadable('damaged: its checksum does not match');
+    return unreadable('it is corrupt (checksum does not match)');
   }
   if (!equalBytes(token.subarray(1, 1 + bindingLength), binding)) {
     return unreadable('it belongs to another key, bucket or cluster');
@@ -340,13 +337,13 @@ export function decodeContext(token: Uint8Array, binding: Uint8Array, crc32: Crc
     const writtenAt = reader.varint();
     const clock = token[0] === closedTokenFormat ? readClosedClock(reader) : readClock(reader);
     const dots = readClock(reader);
-    if (reader.remaining !== 0) return unreadable('damaged: bytes after its end');
-    if (writtenAt > timeMicrosMax) return unreadable('its time is out of bounds');
+    if (reader.remaining !== 0) return unreadable('it is corrupt (trailing bytes)');
+    if (writtenAt > timeMicrosMax) return unreadable('its timestamp is out of bounds');
     if ([...clock, ...dots].some((entry) => !isCounterInBounds(entry) && !isClosed(entry)))
       return unreadable('a counter is out of bounds');
     return { kind: 'context', context: { clock, dots, writtenAt } };
   } catch (error) {
-    if (error instanceof MalformedError) return unreadable(`damaged: ${error.message}`);
+    if (error instanceof MalformedError) return unreadable(`it is corrupt (${error.message})`);
     throw error;
   }
 }
@@ -355,13 +352,13 @@ function unreadable(problem: string): DecodedContext {
   return { kind: 'invalid', problem };
 }
 
-/** The tokens of one cluster. Each is bound to its key by a hash over the cluster's id, a zero byte and the record key. */
+/** Encodes and decodes one cluster's context tokens. The binding is a hash of the cluster ID, a zero byte and the record key. */
 export class ContextTokens {
   readonly #prefix: Uint8Array;
   readonly #digest64: (bytes: Uint8Array) => Uint8Array;
   readonly #crc32: Crc32;
 
-  /** `clusterId`: its text as UTF-8. `digest64`: eight bytes of xxh64. */
+  /** `clusterId` is UTF-8, and `digest64` returns the eight bytes of xxh64. */
   constructor(clusterId: Uint8Array, digest64: (bytes: Uint8Array) => Uint8Array, crc32: Crc32) {
     this.#prefix = Uint8Array.of(...clusterId, 0);
     this.#digest64 = digest64;
@@ -372,7 +369,7 @@ export class ContextTokens {
     return encodeContext(context, this.#binding(recordKey), this.#crc32);
   }
 
-  /** The context in the request's `field`. An empty token gives `undefined`, as if there were none. Throws OperationError. */
+  /** Returns undefined for an empty token. Throws an OperationError that names `field` for an invalid one. */
   decode(token: Uint8Array, recordKey: Uint8Array, field: string): CausalContext | undefined {
     if (token.length === 0) return undefined;
     if (token.length > contextBytesMax) {
@@ -383,7 +380,7 @@ export class ContextTokens {
     if (decoded.kind === 'context') return decoded.context;
     throw invalid(
       field,
-      `is not a context of this key: ${decoded.problem}. Use one from an answer about this very key`,
+      `is not a context of this key: ${decoded.problem}. Use a context from a response for the same key`,
       'context-invalid',
     );
   }

@@ -30,7 +30,7 @@ const members = (add: readonly string[], remove: readonly string[] = []): Change
   change: { add: add.map(bytes), remove: remove.map(bytes) },
 });
 
-/** Writes one after the other. Each replica makes as many as it is told to. */
+/** Applies the writes in order. */
 function after(intents: readonly ClientIntent[]): VersionedRecord | undefined {
   let now = 0;
   return intents.reduce<VersionedRecord | undefined>((record, intent, index) => {
@@ -53,11 +53,11 @@ test.each<[string, boolean, readonly ClientIntent[], ClientIntent]>([
   ['another value', false, [put('a')], put('b')],
   ['a shorter value', false, [put('ab')], put('a')],
   ['a sibling', true, [put('a')], put('b', 'add-sibling')],
-  ['a deletion', false, [put('a')], put(undefined)],
-  ['a deletion of nothing', false, [], put(undefined)],
-  ['a value after a deletion', true, [put('a'), put(undefined)], put('a')],
+  ['a delete', false, [put('a')], put(undefined)],
+  ['a delete of a missing key', false, [], put(undefined)],
+  ['a value after a delete', true, [put('a'), put(undefined)], put('a')],
   ['a new counter', true, [], update(count)],
-  ['a count by another replica', false, [update(count)], update(count)],
+  ['an increment by another replica', false, [update(count)], update(count)],
   ['a new member', true, [update(members(['a']))], update(members(['b']))],
   ['a removed member', false, [update(members(['a', 'b']))], update(members([], ['a']))],
 ])('%s: %s', (_, grows, before, intent) => {

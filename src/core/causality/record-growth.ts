@@ -1,7 +1,4 @@
-/**
- * Decides whether a write makes a key hold more than before. A full bucket refuses such writes, and no others. Clocks, deletions
- * and remembered requests do not count.
- */
+/** Decides whether a write adds data to a key, which a full bucket rejects. Clocks, tombstones and request IDs don't count. */
 
 import { ByteMeter } from '../binary.ts';
 import { encodeFields, sizeOf } from '../crdt/fields.ts';
@@ -9,7 +6,7 @@ import { StateWriter } from '../crdt/state-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
 import { isLive, type VersionedRecord } from './record.ts';
 
-/** A change in place, such as that of a counter, may take this many more bytes for its dots and for longer numbers. */
+/** The extra bytes allowed for the dots and longer numbers of an in-place change, such as a counter increment. */
 export const bytesInPlaceMax = 16;
 
 export function growsRecord(before: VersionedRecord | undefined, after: VersionedRecord): boolean {
@@ -35,7 +32,6 @@ function livePart({ clock, versions, state }: VersionedRecord, nowMicros: number
   return state !== undefined && isLiveState(state, nowMicros) ? { ...live, state } : live;
 }
 
-/** Of all siblings. */
 function valueBytes(record: VersionedRecord | undefined): number {
   return record?.versions.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0) ?? 0;
 }

@@ -52,7 +52,7 @@ function names(of: VersionedRecord): string {
   return `${of.clock.map(name).join(' ')} | ${of.versions.map((v) => name(v.dot)).join(' ')}`;
 }
 
-test('expired comes back: every version keeps its expiry when records are merged, whichever side it comes from', () => {
+test('a merge preserves the expiry of versions from both sides', () => {
   const a = version('a1', '', { expiresAt: 5 });
   const b = version('b1', '', { expiresAt: 7 });
   const both = version('c1', '', { expiresAt: 3 });
@@ -74,15 +74,15 @@ const request = (n: number): Partial<Version> => ({
 });
 
 test.for<[string, VersionedRecord, VersionedRecord, string]>([
-  ['concurrent writes stay', record('a1', version('a1')), record('b1', version('b1')), 'a1 b1 | a1 b1'],
+  ['keeps concurrent writes', record('a1', version('a1')), record('b1', version('b1')), 'a1 b1 | a1 b1'],
   [
-    'what the other has superseded goes',
+    'drops a version that the other side superseded',
     record('a1', version('a1')),
     record('a1 b1', version('b1', 'a1')),
     'a1 b1 | b1',
   ],
   [
-    'what both hold stays',
+    'keeps versions that both sides have',
     record('a1 b1', version('a1'), version('b1')),
     record('a1', version('a1')),
     'a1 b1 | a1 b1',
@@ -94,26 +94,26 @@ test.for<[string, VersionedRecord, VersionedRecord, string]>([
     'a1 b1 c1 | c1',
   ],
   [
-    'an earlier write of an actor that the other still holds',
+    'an earlier write by the same actor that is still a sibling',
     record('a2', version('a1'), version('a2')),
     record('a1', version('a1')),
     'a2 | a1 a2',
   ],
-  ['nothing but knowledge', record('a3'), record('a1', version('a1')), 'a3 | '],
+  ['a clock without versions', record('a3'), record('a1', version('a1')), 'a3 | '],
   [
-    'retries that had seen the same',
+    'retries with equal clocks',
     record('a1', version('a1', '', request(1))),
     record('b1', version('b1', '', request(1))),
     'a1 b1 | a1 b1',
   ],
   [
-    'other requests',
+    'different requests',
     record('a1', version('a1', '', request(1))),
     record('b1', version('b1', '', request(2))),
     'a1 b1 | a1 b1',
   ],
   [
-    'retries that had not seen the same',
+    'retries with different clocks',
     record('a1', version('a1', '', request(1))),
     record('b1 c1', version('b1', 'c1', request(1))),
     'a1 b1 c1 | a1 b1',
@@ -125,24 +125,24 @@ test.for<[string, VersionedRecord, VersionedRecord, string]>([
 
 test.for<[string, VersionedRecord, VersionedRecord, string]>([
   [
-    'the later',
+    'the later timestamp wins',
     record('a1', version('a1', '', { writtenAt: 5 })),
     record('b1', version('b1', '', { writtenAt: 4 })),
     'a1 b1 | a1',
   ],
-  ['at one time the greater dot', record('a1', version('a1')), record('b1', version('b1')), 'a1 b1 | b1'],
+  ['the greater dot breaks a tie', record('a1', version('a1')), record('b1', version('b1')), 'a1 b1 | b1'],
   [
-    'whatever the clocks say',
+    'clocks are ignored',
     record('a1', version('a1', '', { writtenAt: 9 })),
     record('a1 b1', version('b1', 'a1', { writtenAt: 8 })),
     'a1 b1 | a1',
   ],
-])('merge where the last write wins: %s', ([, a, b, expected]) => {
+])('last-write-wins merge: %s', ([, a, b, expected]) => {
   expect(names(mergeRecords(a, b, 'last-write-wins'))).toBe(expected);
   expect(names(mergeRecords(b, a, 'last-write-wins'))).toBe(expected);
 });
 
-test('a merge that changes nothing returns the record that it was given', () => {
+test('a no-op merge returns its argument', () => {
   const small = record('a1', version('a1'));
   const large = record('a1 b1', version('b1', 'a1'));
   for (const policy of ['siblings', 'last-write-wins'] satisfies ConflictPolicy[]) {
@@ -155,21 +155,26 @@ test('a merge that changes nothing returns the record that it was given', () => 
 });
 
 test.for<[string, VersionedRecord | undefined, Version, string]>([
-  ['the first', undefined, version('a1'), 'a1 | a1'],
+  ['the first version', undefined, version('a1'), 'a1 | a1'],
   ['supersedes what it has seen', record('a1', version('a1')), version('a2', 'a1'), 'a2 | a2'],
   [
-    'joins what it has not seen',
+    'becomes a sibling of unseen versions',
     record('a1 b1', version('a1'), version('b1')),
     version('a2', 'b1'),
     'a2 b1 | a1 a2',
   ],
-  ['joins the earlier write of its own actor', record('a1', version('a1')), version('a2'), 'a2 | a1 a2'],
-  ['brings what only its writer knew', record('a1', version('a1')), version('a2', 'b7'), 'a2 b7 | a1 a2'],
+  [
+    'becomes a sibling of an unseen write by its own actor',
+    record('a1', version('a1')),
+    version('a2'),
+    'a2 | a1 a2',
+  ],
+  ['adds its context to the clock', record('a1', version('a1')), version('a2', 'b7'), 'a2 b7 | a1 a2'],
 ])('add: %s', ([, local, added, expected]) => {
   expect(names(add(local, added))).toBe(expected);
 });
 
-test('two requests that overwrote one another blindly, each retried elsewhere, are not both dropped', () => {
+test('two retried requests that blindly overwrote each other are not both dropped', () => {
   // Request 1: a1, b1 and, having overwritten a2, c1. Request 2: a2, which overwrote a1, and b2, which overwrote b1.
   const a1 = record('a1', version('a1', '', request(1)));
   const b1 = record('b1', version('b1', '', request(1)));
@@ -183,7 +188,7 @@ test('two requests that overwrote one another blindly, each retried elsewhere, a
   expect(names(all)).toBe(names(mergeRecords(viaB, viaA, 'siblings')));
 });
 
-test('a reader is shown one version of a request: the smallest dot', () => {
+test('readers see only the smallest dot of a request', () => {
   const both = record('a1 b1 c1', version('a1', '', request(1)), version('b1', 'c1', request(1)));
   expect(distinctVersions(both).map((shown) => shown.dot)).toEqual([dot('a1')]);
   const other = record('a1 b1', version('a1', '', request(1)), version('b1', '', request(2)));
@@ -192,8 +197,8 @@ test('a reader is shown one version of a request: the smallest dot', () => {
   expect(distinctVersions(none)).toEqual(none.versions);
 });
 
-test('an attempt that has expired does not hide one that lasts', () => {
-  // Retries of an overwrite that keeps the expiry of what it replaces: another replica may hold another expiry.
+test('an expired attempt does not hide a live one', () => {
+  // Retries of an overwrite that keeps the expiry can differ, because each replica may have a different expiry.
   const expiring = version('a1', '', { ...request(1), expiresAt: 10 });
   const lasting = version('b1', 'c1', request(1));
   expect(distinctVersions(record('a1 b1 c1', expiring, lasting))).toEqual([lasting]);
@@ -201,7 +206,7 @@ test('an attempt that has expired does not hide one that lasts', () => {
   expect(distinctVersions(record('a1 b1 c1', expiring, later))).toEqual([later]);
 });
 
-test('beside a write there is what a reader is shown with it, and nothing is known of one that was superseded', () => {
+test('counts the siblings of a write, or returns 0 if it was superseded', () => {
   expect(versionsBeside(record('a1', version('a1')), dot('a1'))).toBe(1);
   const raced = record('a2 b1', version('a2', 'a1'), version('b1', 'a1', { value: undefined }));
   expect(versionsBeside(raced, dot('a2'))).toBe(2);
@@ -226,14 +231,14 @@ test('beside a write there is what a reader is shown with it, and nothing is kno
   expect(versionsBeside(retried, dot('b1'))).toBe(1);
 });
 
-test('a version is live until it expires, and a deletion never', () => {
+test('a version is live until it expires, and a tombstone is never live', () => {
   expect(isLive(version('a1'), 100)).toBe(true);
   expect(isLive(version('a1', '', { expiresAt: 101 }), 100)).toBe(true);
   expect(isLive(version('a1', '', { expiresAt: 100 }), 100)).toBe(false);
   expect(isLive(version('a1', '', { value: undefined }), 100)).toBe(false);
 });
 
-test('written-at orders before the dot', () => {
+test('orders by timestamp, then by dot', () => {
   expect(
     compareWritten(version('b1', '', { writtenAt: 1 }), version('a1', '', { writtenAt: 2 })),
   ).toBeLessThan(0);
@@ -241,7 +246,7 @@ test('written-at orders before the dot', () => {
   expect(compareWritten(version('a1'), version('a1'))).toBe(0);
 });
 
-test('a request is found by all of its 16 bytes', () => {
+test('matches all 16 bytes of a request ID', () => {
   const held = record('a1 b1', version('a1'), version('b1', '', request(7)));
   expect(versionOfRequest(held, new Uint8Array(16).fill(7))?.dot).toEqual(dot('b1'));
   expect(versionOfRequest(held, new Uint8Array(16).fill(7).fill(8, 15))).toBeUndefined();
@@ -252,7 +257,7 @@ test.for<[Uint8Array | undefined, Uint8Array | undefined, boolean]>([
   [undefined, new Uint8Array(0), false],
   [Uint8Array.of(1), Uint8Array.of(1), true],
   [Uint8Array.of(1), Uint8Array.of(1, 0), false],
-])('the same body: %s and %s: %s', ([a, b, expected]) => {
+])('sameBody(%s, %s) is %s', ([a, b, expected]) => {
   expect(sameBody(a, b)).toBe(expected);
   expect(sameBody(b, a)).toBe(expected);
 });

@@ -26,7 +26,7 @@ describe('request memory', () => {
 
   const requestOf = (n: number): Uint8Array => new Uint8Array(16).fill(n);
 
-  /** `request`: 0 for a version without an id. */
+  /** `request` is 0 for a version without a request ID. */
   function version(name: string, seen: string, request: number): Version {
     const requestId = request === 0 ? undefined : requestOf(request);
     const value = Uint8Array.of(request);
@@ -49,7 +49,7 @@ describe('request memory', () => {
     return new RequestMemory({ monotonicMs, crc32, nameOf }, { entriesMax, windowMs: 100 });
   }
 
-  /** A replica that has heard of these versions, and may hold none of them any more. */
+  /** Returns a request memory that contains these versions. */
   function remembering(...versions: Version[]): KeyRequests {
     const memory = memoryOf();
     memory.learn(recordKey, { clock: [], versions });
@@ -86,7 +86,7 @@ describe('request memory', () => {
           tick: (after) => after + 1,
         },
       );
-      if (decision.kind !== 'write') throw new Error(`expected a version, and got ${decision.kind}`);
+      if (decision.kind !== 'write') throw new Error(`expected a version, but got ${decision.kind}`);
       this.requests.memory.learn(recordKey, decision.record);
       this.record = decision.record;
       return decision;
@@ -105,10 +105,10 @@ describe('request memory', () => {
   });
 
   test.for(['the first attempt arrives late', 'both attempts arrive first'])(
-    'a put that was retried through another replica does not come back beside the value that replaced it: %s',
+    'a put that was retried on another replica does not reappear after being overwritten: %s',
     (order) => {
       const [b, c] = [new Replica('b'), new Replica('c')];
-      // Given up before the answer, so that the client knows of the second attempt alone.
+      // The first attempt times out, so the client sees only the second.
       const first = b.put(1, context(emptyContext));
       const second = c.put(1, context(emptyContext));
       if (order === 'both attempts arrive first') c.receive(first.record);
@@ -121,7 +121,7 @@ describe('request memory', () => {
     },
   );
 
-  test('a touch that was retried through another replica does not hide the put that came between', () => {
+  test('a touch that was retried on another replica does not hide an intervening put', () => {
     const [a, b, c] = [new Replica('a'), new Replica('b'), new Replica('c')];
     const first = a.put(1, context(emptyContext)).record;
     for (const replica of [b, c]) replica.receive(first);
@@ -134,7 +134,7 @@ describe('request memory', () => {
     expect(shown.map(({ value }) => value?.[0])).toEqual([1, 2]);
   });
 
-  test('a write whose id another write has by mistake is not taken for its twin', () => {
+  test('a write that reuses a request ID by mistake is not a duplicate', () => {
     const mistaken = { ...version('b1', '', 1), value: Uint8Array.of(2) };
     const a = new Replica('a');
     a.receive(record('b1', mistaken));
@@ -150,7 +150,7 @@ describe('request memory', () => {
     expect(names(both.record as VersionedRecord)).toBe('b1 d1');
   });
 
-  test('an attempt at a request is remembered, though an earlier one is too old', () => {
+  test('remembers an attempt even if an earlier one has expired', () => {
     let nowMs = 0;
     const memory = memoryOf(() => nowMs);
     memory.remember(recordKey, version('a1', '', 1));
@@ -159,58 +159,58 @@ describe('request memory', () => {
     expect(memory.attemptsAt(recordKey, requestOf(1)).map((attempt) => attempt.dot)).toEqual([dot('b1')]);
   });
 
-  // Columns: what each side holds, what the replica remembers, what stays.
+  // Columns: name, the two records, the remembered attempts, and the surviving versions.
   test.for<[string, VersionedRecord, VersionedRecord, Version[], string]>([
     ['one version', record('a1', version('a1', '', 1)), record(''), [version('b1', '', 1)], 'a1'],
     [
-      'a version has seen a twin',
+      'another version has seen a duplicate',
       record('a1', version('a1', '', 1)),
       record('b1 c1', version('c1', 'b1', 2)),
       [version('b1', '', 1)],
       'c1',
     ],
     [
-      'the twin is forgotten',
+      'the duplicate was evicted',
       record('a1', version('a1', '', 1)),
       record('b1 c1', version('c1', 'b1', 2)),
       [],
       'a1 c1',
     ],
     [
-      'one side has replaced a twin by a single dot of a context, which no clock shows',
+      'one side superseded a duplicate through a single dot, which no clock shows',
       record('a1', version('a1', '', 1)),
       record('b2 c1', version('c1', '', 2)),
       [version('b2', '', 1)],
       'c1',
     ],
     [
-      'attempts that had not seen the same are no twins',
+      'attempts with different clocks are not duplicates',
       record('a1', version('a1', '', 1)),
       record('b1 c1 d1', version('c1', 'b1 d1', 2)),
       [version('b1', 'd1', 1)],
       'a1 c1',
     ],
     [
-      'a node of release 0.1 has dropped the greater twin, and holds the smaller one',
+      'a release 0.1 node has kept only the smaller duplicate',
       record('a1 b1', version('a1', '', 1)),
       record('c1', version('c1', '', 2)),
       [version('b1', '', 1)],
       'a1 c1',
     ],
     [
-      'twins stay side by side',
+      'duplicates coexist',
       record('a1', version('a1', '', 1)),
       record('b1', version('b1', '', 1)),
       [],
       'a1 b1',
     ],
-  ])('a merge drops requests that were replaced: %s', ([, a, b, remembered, expected]) => {
+  ])('a merge drops superseded requests: %s', ([, a, b, remembered, expected]) => {
     const merged = mergeRecords(a, b, 'siblings');
     expect(names(withoutReplaced(merged, a, b, remembering(...remembered)))).toBe(expected);
     expect(names(withoutReplaced(merged, b, a, remembering(...remembered)))).toBe(expected);
   });
 
-  test('twins are one sibling to the limit on siblings', () => {
+  test('duplicates count once toward the sibling limit', () => {
     const a = new Replica('a');
     a.receive(record('b1', version('b1', '', 1)));
     a.receive(record('c1', version('c1', '', 1)));
@@ -219,7 +219,7 @@ describe('request memory', () => {
     expect(() => a.put(3, { kind: 'blind', mode: 'add-sibling' })).toThrow(/refused/);
   });
 
-  test('of the attempts at a request the record has seen, the smallest dot is told', () => {
+  test('returns the smallest attempt that the record covers', () => {
     const { memory } = remembering(version('b1', '', 1), version('a1', '', 1), version('c1', '', 1));
     const told = (known: string): Dot | undefined =>
       memory.attemptSeen(recordKey, requestOf(1), record(known))?.dot;
@@ -227,7 +227,7 @@ describe('request memory', () => {
     expect(memory.attemptSeen(Uint8Array.of(2), requestOf(1), record('a1'))).toBeUndefined();
   });
 
-  test('requests are remembered for their window, and within their bound', () => {
+  test('evicts requests by age and by count', () => {
     let nowMs = 0;
     const memory = memoryOf(() => nowMs, 2);
     const isKnown = (request: number): boolean => memory.attemptsAt(recordKey, requestOf(request)).length > 0;
@@ -240,17 +240,17 @@ describe('request memory', () => {
     expect(isKnown(2)).toBe(false);
   });
 
-  test('a client that uses one id for ever does not fill the memory', () => {
+  test('limits the attempts stored for one request ID', () => {
     const { memory } = remembering();
     for (let i = 1; i <= 1_000; i++) memory.remember(recordKey, version(`a${i}`, '', 1));
     expect(memory.attemptsAt(recordKey, requestOf(1)).length).toBe(16);
   });
 
-  test('an attempt stays whose twin is in a record with closed epochs', () => {
+  test('keeps an attempt whose duplicate is in a compacted record', () => {
     const closed = { replica: replicaId(3), epoch: 2, counter: allWrites };
     const duplicate = { ...version('a1', '', 1), clock: [] };
     const other = version('d1', '', 0);
-    // One replica has closed the epoch that both writers had seen, and the other has not yet.
+    // Only one of the replicas has compacted the epoch that both writers had seen.
     const before = record('a1 b1 c1 d1', version('a1', 'c1', 1), version('b1', 'c1', 1), other);
     const after = {
       clock: [...clock('a1 b1'), closed, ...clock('d1')],
@@ -281,30 +281,30 @@ describe('received record', () => {
     return { clock, versions: dots.map((written) => ({ dot: written, ...rest })) };
   }
 
-  test('who holds nothing stores what came, as it came', () => {
+  test('stores the incoming record unchanged if there is no local one', () => {
     const incoming = record([dot(2, 1, 1)], dot(2, 1, 1));
     expect(receiveRecord(undefined, incoming, 'siblings', neverEpoch)).toBe(incoming);
   });
 
-  test('who holds it already keeps its own', () => {
+  test('keeps the local record if it is up to date', () => {
     const local = record([dot(1, 1, 1), dot(2, 1, 1)], dot(1, 1, 1), dot(2, 1, 1));
     expect(receiveRecord(local, record([dot(2, 1, 1)], dot(2, 1, 1)), 'siblings', neverEpoch)).toBe(local);
   });
 
   test.for<[string, VersionedRecord | undefined]>([
-    ['it holds nothing', undefined],
-    ['it has forgotten the latest', record([dot(1, 1, 1)], dot(1, 1, 1))],
+    ['it has no record', undefined],
+    ['it has lost its latest write', record([dot(1, 1, 1)], dot(1, 1, 1))],
     ['it never wrote this record', record([dot(3, 1, 1)])],
-  ])('who learns of its own forgotten writes opens an epoch without a version: %s', ([, local]) => {
+  ])('a replica that discovers its own lost writes starts an epoch without a version: %s', ([, local]) => {
     const incoming = record([dot(1, 1, 2), dot(2, 1, 1)], dot(1, 1, 2), dot(2, 1, 1));
     const kept = receiveRecord(local, incoming, 'siblings', own);
     expect(kept.clock).toContainEqual(dot(1, 5, 1));
     expect(kept.clock).toContainEqual(dot(1, 1, 2));
     expect(kept.versions.some((version) => version.dot.epoch === 5)).toBe(false);
     expect(kept.versions.filter((version) => version.dot.counter === 2)).toHaveLength(1);
-    // It knows now that it forgot: the same record again opens no other epoch.
+    // The loss is recorded, so receiving the record again doesn't start another epoch.
     expect(receiveRecord(kept, incoming, 'siblings', neverEpoch)).toBe(kept);
-    // Nobody would continue what is below the floor.
+    // Epochs below the floor are never reused.
     const raised = { ...neverEpoch, epochFloor: 2 };
     expect(receiveRecord(local, incoming, 'siblings', raised).clock).not.toContainEqual(dot(1, 5, 1));
     expect(coordinatingActor(incoming.clock, emptyClock, { ...own, epochFloor: 2 }).epoch).toBe(5);

@@ -1,16 +1,14 @@
 /**
- * The attempts at one request, and what a replica remembers of them.
+ * Deduplication of retried writes. A retry through another replica may create a second version. Versions with the same request ID,
+ * value and clock are *duplicates*. They superseded the same writes, so a client that has seen one of them has seen the request.
+ * Two rules follow:
  *
- * A write that is retried through another replica may make a second version. Versions with the same request id, the same value and
- * equal clocks are *twins*. Equal clocks mean that both attempts superseded the same writes, so whoever has seen one twin has seen
- * the request. Two laws follow:
+ * R1: A write supersedes a version if its context covers that version or one of its duplicates (`hasSeenRequest`).
+ * R2: A version is dropped if one of its duplicates was superseded (`withoutReplaced`). The record's clock still covers its dot, so
+ * other replicas drop it when they merge the record.
  *
- * R1: A write supersedes a version if its context covers that version or one of its twins (`hasSeenRequest`).
- * R2: A version whose twin was superseded goes, too (`withoutReplaced`). The record's clock still covers its dot, so the other
- * replicas drop it when they merge that record.
- *
- * A superseded twin is in no record any more. That is why a replica remembers the attempts that it has heard of: in memory,
- * within bounds. What it has forgotten may come back as a sibling, and is never lost.
+ * A superseded duplicate isn't in any record, so each replica keeps a bounded in-memory cache of the attempts that it has seen. An
+ * evicted request may reappear as a sibling, but is never lost.
  */
 
 import type { Crc32 } from '../binary.ts';
@@ -32,41 +30,38 @@ import {
 import { withoutClosed } from './closed-epochs.ts';
 import { mergeRecords, sameRequest, type Version, type VersionedRecord } from './record.ts';
 
-/** One attempt at a request: a version that was made under its id, and may have been superseded since. */
+/** A version that was created for a request. It may have been superseded since. */
 export interface RememberedAttempt {
   readonly dot: Dot;
-  /**
-   * The `clockHash` of what the writer had seen, which takes a tenth of the clock's memory. Attempts with equal clocks are twins.
-   */
+  /** The hash of the writer's clock, which takes a tenth of the clock's memory. Duplicates have equal clocks. */
   readonly clockHash: number;
-  /** CRC-32 and length of the encoded value, or -1 for a deletion: a retry must have the same. */
+  /** The CRC-32 and length of the encoded value, or -1 for a delete. A retry must match it. */
   readonly fingerprint: number;
-  /** Its hybrid time. A later write with the context of its replay must come after it. */
+  /** The hybrid timestamp. A write that uses the context returned to a retry must be ordered after it. */
   readonly writtenAt: number;
 }
 
 export interface RequestMemoryOptions {
-  /** The most requests that are remembered. The oldest are forgotten first. */
+  /** The maximum number of cached requests. The oldest are evicted first. */
   readonly entriesMax: number;
-  /** How long a request is remembered, in milliseconds. */
   readonly windowMs: number;
 }
 
 export interface RequestMemoryDependencies {
   readonly monotonicMs: () => number;
   readonly crc32: Crc32;
-  /** A Map key of the bytes. */
+  /** Converts bytes to a Map key. */
   readonly nameOf: (bytes: Uint8Array) => string;
 }
 
 interface Entry extends RememberedAttempt {
   readonly name: string;
   readonly atMs: number;
-  /** The attempts after the first. Nearly always there are none. */
+  /** The attempts after the first, which are rare. */
   retries: RememberedAttempt[] | undefined;
 }
 
-/** The most attempts that are remembered for one request. Each replica of a key makes one, unless it forgets the key. */
+/** The limit per request. Each replica creates at most one attempt, unless it loses the key. */
 const attemptsMax = 16;
 const none: readonly never[] = [];
 
@@ -75,8 +70,8 @@ export class RequestMemory {
   readonly #options: RequestMemoryOptions;
   readonly #entries = new Map<string, Entry>();
   /**
-   * All entries by age, with the oldest at `#oldest`. Walking the Map would begin with everything that was deleted there, and
-   * take longer than a write.
+   * The eviction queue, with its head at `#oldest`. Iterating over the Map would first skip all deleted slots, which takes longer
+   * than a write.
    */
   #byAge: Entry[] = [];
   #oldest = 0;
@@ -86,19 +81,17 @@ export class RequestMemory {
     this.#options = options;
   }
 
-  /** Requests remembered. */
   get size(): number {
     return this.#entries.size;
   }
 
-  /** Whether the next request replaces another. */
   get isFull(): boolean {
     return this.#entries.size >= this.#options.entriesMax;
   }
 
   /**
-   * Remembers each attempt whose version the record holds, and each update that is missing in `known`, the clock of this
-   * replica's own record. Must be called before a merge, which may drop the version.
+   * Caches the record's versions, and its updates that the local clock `known` doesn't cover. Call this before a merge, which may
+   * drop versions.
    */
   learn(recordKey: Uint8Array, { versions, state }: VersionedRecord, known: VectorClock = emptyClock): void {
     for (const version of versions) this.remember(recordKey, version);
@@ -106,7 +99,6 @@ export class RequestMemory {
     for (const update of state.updates) if (!covers(known, update)) this.rememberUpdate(recordKey, update);
   }
 
-  /** The same for an update, which already has a fingerprint. */
   rememberUpdate(recordKey: Uint8Array, update: KnownUpdate): void {
     const { replica, epoch, counter, requestId, fingerprint, writtenAt } = update;
     const dot = { replica, epoch, counter };
@@ -149,7 +141,6 @@ export class RequestMemory {
     });
   }
 
-  /** The known attempts at a request, in no particular order. */
   attemptsAt(recordKey: Uint8Array, requestId: Uint8Array): readonly RememberedAttempt[] {
     const entry = this.#find(recordKey, requestId);
     if (entry === undefined) return none;
@@ -157,8 +148,8 @@ export class RequestMemory {
   }
 
   /**
-   * The smallest dot among the attempts at a request that the record has seen. An attempt that is remembered but missing in the
-   * record's clock is not there: it is still on its way to the disk, or was lost with a damaged record.
+   * Returns the attempt with the smallest dot that the record's clock covers. An attempt that isn't covered doesn't count, because
+   * it is still being written or was lost with a corrupt record.
    */
   attemptSeen(
     recordKey: Uint8Array,
@@ -196,7 +187,7 @@ export class RequestMemory {
     const oldestMs = nowMs - this.#options.windowMs;
     for (; this.#oldest < this.#byAge.length; this.#oldest++) {
       const entry = this.#byAge[this.#oldest] as Entry;
-      // Another entry has its name by now.
+      // A newer entry has replaced this one.
       if (this.#entries.get(entry.name) !== entry) continue;
       if (this.#entries.size <= this.#options.entriesMax && entry.atMs >= oldestMs) break;
       this.#entries.delete(entry.name);
@@ -207,13 +198,12 @@ export class RequestMemory {
   }
 }
 
-/** The requests of one key, as a replica remembers them. */
 export interface KeyRequests {
   readonly memory: RequestMemory;
   readonly recordKey: Uint8Array;
 }
 
-/** Whether a writer has seen the version or one of its twins (R1). `hasSeen`: whether it has seen the write with this dot. */
+/** Returns true if the writer has seen the version or one of its duplicates (R1). */
 export function hasSeenRequest(
   version: Version,
   held: readonly Version[],
@@ -224,12 +214,11 @@ export function hasSeenRequest(
 }
 
 /**
- * The merge of `a` and `b` without the versions whose request has been replaced (R2). That is so if, for one of the twins,
- * - a version of another request has a clock that covers the twin, or
- * - `a` or `b` covers the twin, does not hold it, and holds no smaller twin. Nodes of release 0.1 keep only the smallest twin in a
- *   record. If a record without the others were taken for one that has replaced them, such a node's only copy would be lost.
- *
- * Never drops the last version.
+ * Removes the versions whose request was superseded (R2) from the merge of `a` and `b`, but never the last version. A request was
+ * superseded if one of the version's duplicates meets either condition:
+ * - The clock of another request's version covers the duplicate.
+ * - `a` or `b` covers the duplicate but has neither it nor a smaller one. Release 0.1 keeps only the smallest duplicate, and
+ *   treating the larger ones as superseded would lose such a node's only copy.
  */
 export function withoutReplaced(
   merged: VersionedRecord,
@@ -239,7 +228,7 @@ export function withoutReplaced(
 ): VersionedRecord {
   const { versions, clock } = merged;
   if (versions.length < 2) return merged;
-  // Clocks of twins are equal only if all of them leave out the same closed epochs.
+  // Duplicates have equal clocks only if they all omit the same compacted epochs.
   const sides = [a, b].map((side) => ({ clock: side.clock, versions: withoutClosed(side.versions, clock) }));
   const all = sides.flatMap((side) => side.versions);
   const isReplaced = (version: Version): boolean =>
@@ -253,7 +242,7 @@ export function withoutReplaced(
   return { ...merged, versions: kept.length > 0 ? kept : versions.slice(-1) };
 }
 
-/** Whether a write that the record has seen superseded this twin of the version. */
+/** Returns true if a write that the record has seen superseded this duplicate. */
 function hasReplaced(record: VersionedRecord, version: Version, duplicate: Dot): boolean {
   return (
     covers(record.clock, duplicate) &&
@@ -261,7 +250,6 @@ function hasReplaced(record: VersionedRecord, version: Version, duplicate: Dot):
   );
 }
 
-/** Dots of the version's twins. */
 function duplicatesOf(
   version: Version,
   held: readonly Version[],
@@ -290,9 +278,9 @@ function areDuplicates(a: Version, b: Version): boolean {
 }
 
 /**
- * What a replica stores when it receives a record: the merge with its own, without requests that have been replaced. If the sender knows
- * writes of this replica that the replica itself has forgotten, the replica also opens a new epoch. That epoch is a counter of 1 without
- * a version, so that no later write continues the forgotten actor. Actors below the epoch floor are not continued in any case.
+ * Merges a received record into the local one and drops superseded requests. If the sender has writes by this replica that the
+ * replica has lost, also adds a new epoch (counter 1, no version), so that later writes can't reuse the lost dots. Epochs below the
+ * floor don't need this, because they are never reused.
  */
 export function receiveRecord(
   local: VersionedRecord | undefined,

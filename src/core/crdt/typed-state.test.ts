@@ -26,7 +26,7 @@ function change<Name extends TypeName>(path: string, type: Name, what: ChangeOf<
   return { path: names(path), type, change: what } as Change;
 }
 
-/** Applies updates one after the other, as one replica does. */
+/** Applies updates in order on one replica. */
 function updated(
   changes: readonly (readonly Change[])[],
   { from, at = 0, ...options }: Partial<Update> & { from?: TypedState; at?: number } = {},
@@ -47,7 +47,7 @@ function updated(
   return state;
 }
 
-/** Fields as `path type value`. */
+/** Formats the fields as `path type value`. */
 function shown(state: TypedState | undefined): readonly string[] {
   const text = (value: unknown): string =>
     value instanceof Uint8Array
@@ -60,7 +60,7 @@ function shown(state: TypedState | undefined): readonly string[] {
   );
 }
 
-test('one name has a field for each type that was used under it, at any depth', () => {
+test('a name has a separate field for each type, at any depth', () => {
   const state = updated([
     [
       change('a', 'count', 3n),
@@ -85,7 +85,7 @@ test('one name has a field for each type that was used under it, at any depth', 
   expect(shown(removed)).toEqual([' atLeast 7', 'ab atMost 2']);
 });
 
-test('a counter that is made again begins at nothing', () => {
+test('a recreated counter starts at 0', () => {
   const state = updated([
     [change('a', 'count', 3n)],
     [{ path: names('a'), type: 'remove' }],
@@ -94,7 +94,7 @@ test('a counter that is made again begins at nothing', () => {
   expect(shown(state)).toEqual(['a count 1']);
 });
 
-test('a counter stays at its limits, and comes back from them', () => {
+test('a counter saturates at its limits and can move back from them', () => {
   const max = 2n ** 63n - 1n;
   const up = updated([[change('', 'count', max)], [change('', 'count', 5n)]]) as TypedState;
   expect(shown(up)).toEqual([` count ${max}`]);
@@ -104,7 +104,7 @@ test('a counter stays at its limits, and comes back from them', () => {
   ]);
 });
 
-test('a value that has expired begins anew with the next update, which gives it another time to live', () => {
+test('updating an expired value starts from scratch with a new TTL', () => {
   const first = updated([[change('', 'count', 3n)]], { expiresAt: 100 }) as TypedState;
   expect([isLiveState(first, 99), isLiveState(first, 100)]).toEqual([true, false]);
   const early = updated([[change('', 'count', 1n)]], { from: first, at: 99, expiresAt: 500 });
@@ -115,7 +115,7 @@ test('a value that has expired begins anew with the next update, which gives it 
   expect([shown(touched), touched?.expiry.expiresAt]).toEqual([[' count 3'], 700]);
 });
 
-test('a touch keeps the value, also where it has just expired or where the replica has not heard of it', () => {
+test('a touch keeps the value, even if it has just expired or the replica has not seen it', () => {
   const first = updated([[change('', 'count', 3n)]], { expiresAt: 100 }) as TypedState;
   const never = { expiresAt: undefined, setsExpiry: true, requestId: undefined, fingerprint: 0 };
   const write = { dot: dotAt(1, 2), writtenAt: 99, hasSeen: () => true };
@@ -125,7 +125,7 @@ test('a touch keeps the value, also where it has just expired or where the repli
     expect([shown(touched), touched?.expiry.expiresAt]).toEqual([[' count 3'], undefined]);
 });
 
-test('of two times to live the one that was set last counts, and of two first ones the earlier', () => {
+test('the latest TTL change wins, but the earlier of two initial TTLs wins', () => {
   const clocks = { a: [dotAt(1)], b: [dotAt(1, 2)] };
   const state = updated([[change('', 'count', 1n)]]) as TypedState;
   const first = (setAt: number): TypedState => ({
@@ -143,7 +143,7 @@ test('of two times to live the one that was set last counts, and of two first on
   }
 });
 
-test('a key that a replica makes anew without having heard of it does not end with what it was before', () => {
+test('a key that is recreated on a replica that never saw it does not inherit the old expiry', () => {
   const made = (replica: number, at: number, expiresAt: number | undefined): Holding => {
     const dot = dotAt(1, replica);
     const update = { expiresAt, setsExpiry: false, requestId: undefined, fingerprint: 0 };
@@ -169,7 +169,7 @@ test('a key that a replica makes anew without having heard of it does not end wi
     expect(merged(next, before)).toEqual(both);
     for (const one of [before, next, both]) expect(merged(both, one).state).toBe(both.state);
   }
-  // Several have done so. Whatever they hear first, they end equal.
+  // Several replicas recreate the key, and they converge in any order.
   const three = [made(1, 10, 60), made(2, 50, 120), made(3, 100, 160)] as const;
   for (const [a, b, c] of [three, [three[1], three[2], three[0]], [three[2], three[0], three[1]]] as const) {
     const [left, right] = [merged(merged(a, b), c), merged(a, merged(b, c))];
@@ -189,7 +189,7 @@ function merged(a: Holding, b: Holding): Holding {
   return { clock: joinClocks(a.clock, b.clock), state };
 }
 
-test('a state dies when it is deleted or when its time is over', () => {
+test('a state stops being live when it is deleted or expires', () => {
   const state = updated([[change('', 'count', 3n)]]) as TypedState;
   expect(deathOfState(state)).toBeUndefined();
   expect(deathOfState(deleteState(state, () => true, 70))).toEqual({ deadSinceMicros: 70, ttlMicros: 0 });
@@ -204,7 +204,7 @@ test('a state dies when it is deleted or when its time is over', () => {
   }
 });
 
-test('remembers the last 32 updates that had a request id', () => {
+test('remembers the last 32 updates that had a request ID', () => {
   let state: TypedState | undefined;
   const idOf = (counter: number): Uint8Array => new Uint8Array(16).fill(counter);
   for (let counter = 1; counter <= 33; counter++) {
@@ -220,7 +220,7 @@ test('remembers the last 32 updates that had a request id', () => {
   expect(decodeState(reader)).toEqual(state);
 });
 
-test('refuses bytes that say the same in another way, or name what the clock does not cover', () => {
+test('rejects non-canonical bytes and dots that the clock does not cover', () => {
   const clock = [dotAt(1)];
   const state = updated([[change('', 'set', { add: [bytes('a'), bytes('b')], remove: [] })]]) as TypedState;
   const good = encodedBy(state, clock);
@@ -232,11 +232,11 @@ test('refuses bytes that say the same in another way, or name what the clock doe
   swapped[a] = 98;
   swapped[b] = 97;
   expect(() => decode(swapped)).toThrow('state out of order');
-  expect(() => decode(good, [])).toThrow('does not cover');
+  expect(() => decode(good, [])).toThrow('not covered');
   expect(() => decode(good.subarray(0, good.length - 1))).toThrow('truncated');
   const dead = good.slice();
   dead[0] = 0;
-  expect(() => decode(dead)).toThrow('a state that lives');
+  expect(() => decode(dead)).toThrow('live flag');
 });
 
 function encodedBy(state: TypedState, clock: VectorClock): Uint8Array {

@@ -1,13 +1,13 @@
 /**
- * Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2016), for N copies and with zones: every
- * partition walks clockwise and takes the first N nodes in distinct zones (then distinct nodes) that have room, and a
- * node has room for (1 + e) of its fair share.
+ * Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2016), extended to N replicas and zones. Each partition
+ * walks the ring clockwise and takes the first N nodes with spare capacity, in distinct zones if possible. A node's capacity is (1
+ * + e) times its fair share.
  *
- * The paper places single balls, and then somebody always has room. With N copies a partition can find room only where
- * it may not go: on nodes or in zones that it already uses. It then takes a node that is full, and when all are placed
- * such surplus is passed on along a chain of exchanges (x gives a partition to y, who gives another to z, who has room).
- * The sets of homes that the rules allow for a partition are the bases of a matroid, and the fair shares solve the
- * fractional problem, so a shortest such chain always exists and always keeps the rules: no node ends above its bound.
+ * The paper places single balls, which always fit somewhere. With N replicas, the only spare capacity may be on nodes or in zones
+ * that the partition already uses. The partition then overloads a node, and a final pass moves the surplus along a chain of
+ * exchanges (x gives a partition to y, and y gives another to z, which has room). A partition's valid replica sets are the bases of
+ * a matroid, and the fair shares solve the fractional problem. A shortest chain therefore always exists and preserves the placement
+ * rules, so no node ends up over capacity.
  */
 
 import { assert } from '../assert.ts';
@@ -16,19 +16,18 @@ import type { LayoutMember } from './layout.ts';
 import { firstAtOrAfter, type Ring } from './ring.ts';
 
 /**
- * e: how far above its fair share a node may be loaded. Smaller is more even and moves more partitions when nodes come
- * and go: measured in docs/internals/placement.md. It may not change for a cluster's life.
+ * e: how far a node's load may exceed its fair share. A smaller value balances better but moves more partitions on membership
+ * changes (see docs/internals/placement.md). It must not change during a cluster's lifetime.
  */
 export const loadSlack = 0.05;
 
 /**
- * What a bound may be above a whole number and still be that number. Sums of weights are rounded, and differently in
- * each order of the members: 1.05 x 1,024 / 4.2 is 256, but may come out as 256.00000000000006, which is not 257. Far
- * more than the rounding of sums over all members, far less than e, so a bound is never below its fair share.
+ * Absorbs floating-point error, which depends on member order: 1.05 x 1,024 / 4.2 may yield 256.00000000000006, which must not
+ * round up to 257. It is far larger than that error and far smaller than e, so a bound never falls below its fair share.
  */
 const roundingTolerance = 1e-9;
 
-/** The most partition copies that each member may hold, in the order of `members`. */
+/** Returns the maximum number of partitions for each member, in the order of `members`. */
 export function loadBounds(
   members: readonly LayoutMember[],
   partitions: number,
@@ -40,8 +39,8 @@ export function loadBounds(
 }
 
 /**
- * The homes of all partitions, `copies` entries for each, as indexes into `members`, which must be those of the ring, in
- * the order of their ids.
+ * Returns `copies` replicas per partition, as indexes into `members`. The members must be the same as the ring's, in the same
+ * order.
  */
 export function assignReplicas(
   members: readonly LayoutMember[],
@@ -50,15 +49,15 @@ export function assignReplicas(
   copies: number,
 ): Uint16Array {
   const assignment = new Assignment(members, ring, partitions, copies);
-  // In bit-reversed order, so that the partitions whose first nodes are full by the time it is their turn are spread over
-  // the whole ring. In order around the ring they would all lie at its end.
+  // Bit-reversed order spreads the partitions that find their first nodes full over the whole ring. In ring order, they would all
+  // be at the end.
   const bits = 31 - Math.clz32(partitions);
   for (let turn = 0; turn < partitions; turn++) assignment.place(reverseBits(turn, bits));
   assignment.passSurplusOn();
   return assignment.homes;
 }
 
-/** The upper half of a partition's first token; the lower half is 0. The walk of a partition starts there. */
+/** Returns the high 32 bits of the partition's first token. The low bits are 0. */
 export function partitionStart(partition: number, partitionCount: number): number {
   return partition * (2 ** 32 / partitionCount);
 }
@@ -66,7 +65,7 @@ export function partitionStart(partition: number, partitionCount: number): numbe
 class Assignment {
   readonly homes: Uint16Array;
   readonly #ring: Ring;
-  /** By position on the ring: a later one with none between them whose node has room. */
+  /** Skip pointers: for each ring position, a later position such that all nodes in between are full. */
   readonly #next: Uint32Array;
   readonly #copies: number;
   readonly #partitions: number;
@@ -74,7 +73,7 @@ class Assignment {
   readonly #bounds: Uint32Array;
   readonly #loads: Uint32Array;
   readonly #zoneOf: Uint16Array;
-  /** How many zones a partition's homes are in: N, or all if there are fewer. */
+  /** The number of zones that each partition must span. */
   readonly #zonesNeeded: number;
 
   constructor(members: readonly LayoutMember[], ring: Ring, partitions: number, copies: number) {
@@ -120,7 +119,7 @@ class Assignment {
         if (walked >= ring.size) break;
         const node = ring.owner[withRoom] as number;
         if (fits(node)) this.#take(first + chosen++, node);
-        // A walk that takes long checks once whether it can find any node, before it goes all the way round.
+        // On a long walk, check once that a suitable node exists before circling the whole ring.
         else if (++rejected === this.#loads.length && !this.#anyHasRoom(fits)) break;
         position = withRoom + 1 === ring.size ? 0 : withRoom + 1;
         walked++;
@@ -133,13 +132,13 @@ class Assignment {
   }
 
   /**
-   * The first position from here on whose node has room. Full nodes stay full, so the way past them is shortened as it is walked
-   * (union-find). Near the end, almost all nodes of a large ring are full.
+   * Returns the next position whose node has room. Full nodes stay full, so this uses path compression, as in union-find. That
+   * matters near the end, when almost all nodes are full.
    */
   #nextWithRoom(from: number): number {
     const { owner } = this.#ring;
     let position = from;
-    // Ends: the bounds add up to at least all copies, so somebody has room as long as a copy is not placed.
+    // This terminates because the bounds add up to at least the total number of copies.
     while (!this.#hasRoom(owner[position] as number)) {
       const next = this.#next[position] as number;
       if (!this.#hasRoom(owner[next] as number)) this.#next[position] = this.#next[next] as number;
@@ -148,9 +147,9 @@ class Assignment {
     return position;
   }
 
-  /** Reduces every node to its bound. */
+  /** Brings every node's load within its bound. */
   passSurplusOn(): void {
-    // Nearly all surplus goes to somebody with room in one exchange, so those are made first, in one pass.
+    // A single exchange resolves nearly all surplus, so try that first.
     for (let slot = 0; slot < this.homes.length; slot++) {
       const source = this.homes[slot] as number;
       if (!this.#hasSurplus(source)) continue;
@@ -166,11 +165,11 @@ class Assignment {
     }
   }
 
-  /** Finds, breadth first, the shortest chain of exchanges from a full node to one with room, and makes them. */
+  /** Finds the shortest chain of exchanges from `source` to a node with room, using breadth-first search, and applies it. */
   #passOneOn(source: number): boolean {
     const unseen = new Set(this.#loads.keys());
     unseen.delete(source);
-    // By node: the slot that it would take over. The slot's home is the node before it in the chain.
+    // The slot that each node would take over. The slot's current replica is the previous node in the chain.
     const slotOf = new Int32Array(this.#loads.length).fill(-1);
     let frontier = new Set([source]);
     while (frontier.size > 0 && unseen.size > 0) {
@@ -209,7 +208,7 @@ class Assignment {
     this.#loads[target] = (this.#loads[target] as number) + 1;
   }
 
-  /** Whether a partition's homes keep the rules if `node` takes the place of the home in `slot`. */
+  /** Returns true if `node` can replace the replica in `slot` without violating the placement rules. */
   #mayReplace(slot: number, node: number): boolean {
     const first = slot - (slot % this.#copies);
     const end = first + this.#copies;
@@ -238,7 +237,7 @@ class Assignment {
         bestFullness = fullness;
       }
     }
-    assert(best >= 0, 'there are members and zones enough for every copy');
+    assert(best >= 0, 'there are enough members and zones for every replica');
     return best;
   }
 

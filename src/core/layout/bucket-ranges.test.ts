@@ -8,7 +8,7 @@ const keys = buckets.flatMap((bucket) =>
   [1, 255].map((byte) => ({ bucket, recordKey: recordKeyOf(bucket, Uint8Array.of(byte)) })),
 );
 
-test('the ranges hold each key of a wanted bucket from the start on once, and no other', () => {
+test('the ranges cover exactly the wanted keys from the start key, without overlap', () => {
   for (let choice = 0; choice < 2 ** buckets.length; choice++) {
     const isWanted = (bucket: string) => (choice & (1 << buckets.indexOf(bucket))) !== 0;
     for (const start of [new Uint8Array(0), ...keys.map(({ recordKey }) => recordKey)]) {
@@ -23,7 +23,7 @@ test('the ranges hold each key of a wanted bucket from the start on once, and no
   }
 });
 
-test('neighbours share a range', () => {
+test('adjacent buckets share a range', () => {
   expect(keyRanges(buckets, () => true, new Uint8Array(0))).toHaveLength(1);
   expect(keyRanges(buckets, (bucket) => bucket !== 'lock', new Uint8Array(0))).toHaveLength(2);
 });

@@ -1,17 +1,15 @@
-/** Where the records of some buckets lie, so that a walk does not have to read those of the others. */
-
 import { compareBytes } from '../bytes.ts';
 import { recordKeysOf } from './record-key.ts';
 
-/** Record keys from `from` up to, but not including, `to`. */
+/** The half-open range [from, to). */
 interface RecordKeyRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;
 }
 
 /**
- * The ranges of the wanted buckets from the record key `start` on, ascending. Wanted buckets with no other one between them share a
- * range, because each range costs a search.
+ * Returns the sorted key ranges of the wanted buckets, beginning at `start`. Adjacent buckets share a range, because each range
+ * costs a seek.
  */
 export function keyRanges(
   buckets: Iterable<string>,
@@ -20,7 +18,7 @@ export function keyRanges(
 ): readonly RecordKeyRange[] {
   const ranges: RecordKeyRange[] = [];
   let isOpen = false;
-  // Names are ASCII, so they have the order of their record keys.
+  // Names are ASCII, so they sort like their record keys.
   for (const bucket of [...buckets].sort()) {
     const { from, to } = recordKeysOf(bucket);
     const wasOpen = isOpen;

@@ -1,12 +1,11 @@
 /**
- * Fair shares: how many partition copies each member should hold, by weight, as far as the rules of placement allow.
- * A partition's copies are on different nodes, so nobody can hold more than one copy of each; and they are in different
- * zones first, so a zone holds at most one copy of each partition while there are zones enough, and else at least one.
+ * Divides partitions among members by weight, within the placement rules. A node holds at most one copy of each partition. A zone
+ * holds at most one copy if there are enough zones, and at least one otherwise.
  */
 
 import type { LayoutMember } from './layout.ts';
 
-/** Copies each member should hold, in the order of `members`; they add up to `partitions` x `copies`. */
+/** Returns each member's ideal number of partitions, in the order of `members`. The sum is `partitions` x `copies`. */
 export function fairShares(
   members: readonly LayoutMember[],
   partitions: number,
@@ -20,8 +19,8 @@ export function fairShares(
     else zone.push(index);
   }
 
-  // If a zone cannot have what its weight asks for, it gets exactly one copy of each partition. The rest is shared among the
-  // other zones, and so on until all fit. Each round settles a zone, so this ends.
+  // A zone whose weighted share breaks the rules gets exactly one copy of each partition, and the other zones share the rest. Each
+  // iteration fixes at least one zone, so the loop terminates.
   let open = [...zones.values()];
   let left = partitions * copies;
   while (open.length > 0) {
@@ -40,7 +39,7 @@ export function fairShares(
   return shares;
 }
 
-/** Divides `total` by weight among the members at `indexes`. None of them gets more than `most`. */
+/** Divides `total` by weight among the members at `indexes`, capping each share at `most`. */
 function fill(
   indexes: readonly number[],
   total: number,

@@ -15,7 +15,7 @@ const good: Layout = {
   partitions: 4_096,
 };
 
-test('a good layout has no problems, up to every limit', () => {
+test('accepts a valid layout at every limit', () => {
   expect(layoutProblems(good)).toEqual([]);
   const members = Array.from({ length: memberCountMax }, (_, i) =>
     member(`n${i}`, { weight: i % 2 ? 0.1 : 10 }),
@@ -25,7 +25,7 @@ test('a good layout has no problems, up to every limit', () => {
 });
 
 test.each<[string, Partial<Layout>, string, readonly string[]]>([
-  ['version', { version: 0 }, 'version', ['0', 'from 1']],
+  ['version', { version: 0 }, 'version', ['0', 'positive integer']],
   ['partitions', { partitions: 1_000 }, 'partitions', ['1000', 'power of two']],
   ['too many partitions', { partitions: 131_072 }, 'partitions', ['131072', '65536']],
   [
@@ -34,8 +34,8 @@ test.each<[string, Partial<Layout>, string, readonly string[]]>([
     'replication',
     ['replication is 4', 'members has only 3'],
   ],
-  ['replication of none', { replication: 0 }, 'replication', ['0']],
-  ['same id twice', { members: [...good.members, member('b')] }, 'members[3].id', ['"b"', 'members[1].id']],
+  ['zero replication', { replication: 0 }, 'replication', ['0']],
+  ['duplicate ID', { members: [...good.members, member('b')] }, 'members[3].id', ['"b"', 'members[1].id']],
   ['bad id', { members: [...good.members, member('B!')] }, 'members[3].id', ['"B!"', 'a-z']],
   [
     'light',
@@ -56,13 +56,13 @@ test.each<[string, Partial<Layout>, string, readonly string[]]>([
     ['NaN'],
   ],
   ['no zone', { members: [...good.members, member('d', { zone: '' })] }, 'members[3].zone', ['0 characters']],
-])('%s is one problem that names both sides', (_, change, field, parts) => {
+])('reports one problem with the relevant values: %s', (_, change, field, parts) => {
   const problems = layoutProblems({ ...good, ...change });
   expect(problems.map((problem) => problem.field)).toEqual([field]);
   for (const part of parts) expect(problems[0]?.text).toContain(part);
 });
 
-test('too many members, and none, are refused', () => {
+test('rejects too many members or none', () => {
   const members = Array.from({ length: memberCountMax + 1 }, (_, i) => member(`n${i}`));
   expect(layoutProblems({ ...good, members }).map(({ field }) => field)).toEqual(['members']);
   expect(layoutProblems({ ...good, members: [] }).map(({ field }) => field)).toEqual([

@@ -1,59 +1,56 @@
 /**
- * A layout: who takes part in a cluster, and into how many partitions and copies it is cut. Immutable; a change is a
- * new layout with a higher version. Placement is a pure function of it.
+ * A layout lists a cluster's members, partition count and replication factor. It is immutable, and placement is a pure function of
+ * it.
  */
 
 import type { NodeId } from '../identity.ts';
 import { isPartitionCount, partitionCountMax } from './token.ts';
 
-/** A node's place in a layout. */
 export interface LayoutMember {
   readonly id: NodeId;
   /**
-   * The name that its places on the ring are derived from. A node that replaces another takes over its ring name, and so exactly its
-   * partitions. Default: the id.
+   * The name that determines the node's ring positions. Defaults to the ID. A replacement node inherits it, and with it the same
+   * partitions.
    */
   readonly ringName?: string;
-  /** Everything that fails together: a rack, a host, or a room of a data centre. Copies of a key go to different zones first. */
+  /** The failure domain, such as a host, rack or data center room. Replicas are spread across zones. */
   readonly zone: string;
-  /** The node's share of the data in relation to the others, from 0.1 to 10. The normal weight is 1. */
+  /** The node's relative share of the data, from 0.1 to 10. Normally 1. */
   readonly weight: number;
 }
 
 export interface Layout {
-  /** Counts up from 1. Of two layouts of one cluster the higher version is the newer. */
+  /** Starts at 1 and increases with each change. */
   readonly version: number;
-  /** Their order means nothing: the same members in another order give the same placement. */
+  /** The order doesn't affect placement. */
   readonly members: readonly LayoutMember[];
-  /** N: how many nodes hold a copy of each key, unless its bucket says otherwise. */
+  /** N, the default replication factor. */
   readonly replication: number;
-  /** Q: how many equal parts the ring is cut into. A power of two, fixed when the cluster is created. */
+  /** Q, the number of equal ranges in the ring. It is a power of two, fixed when the cluster is created. */
   readonly partitions: number;
 }
 
-/** One thing that is wrong with a layout. */
 export interface LayoutProblem {
-  /** Where: `members[2].weight`, `replication`. */
+  /** For example, `members[2].weight` or `replication`. */
   readonly field: string;
-  /** A sentence with both sides of the conflict and their values. */
+  /** A sentence that names the conflicting fields and their values. */
   readonly text: string;
 }
 
 export const memberCountMax = 1_024;
 export const weightMin = 0.1;
 export const weightMax = 10;
-/** Bounds the zone's name, in characters. */
 export const zoneLengthMax = 64;
 
 const nodeIdPattern = /^[a-z0-9-]{1,63}$/;
 
-/** Everything that is wrong with a layout. Empty: nothing is. A layout with problems must not be passed to `Placement`. */
+/** Validates a layout. A layout with problems must not be passed to `Placement`. */
 export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
   const problems: LayoutProblem[] = [];
   const report = (field: string, text: string): void => void problems.push({ field, text });
 
   if (!Number.isSafeInteger(layout.version) || layout.version < 1) {
-    report('version', `version is ${layout.version}, but versions are whole numbers from 1.`);
+    report('version', `version is ${layout.version}, but must be a positive integer.`);
   }
   if (!isPartitionCount(layout.partitions)) {
     report(
@@ -66,17 +63,17 @@ export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
     report('members', `members has ${count} entries, but must have 1 to ${memberCountMax}.`);
   }
   if (!Number.isInteger(layout.replication) || layout.replication < 1) {
-    report('replication', `replication is ${layout.replication}, but must be a whole number from 1.`);
+    report('replication', `replication is ${layout.replication}, but must be a positive integer.`);
   } else if (layout.replication > count) {
     report(
       'replication',
       `replication is ${layout.replication}, but members has only ${count} ` +
-        `${count === 1 ? 'entry' : 'entries'}: every copy of a key needs a node of its own.`,
+        `${count === 1 ? 'entry' : 'entries'}: each replica needs its own node.`,
     );
   }
 
   const firstWithId = new Map<string, number>();
-  // One member above the limit is enough to report it. A hostile list must not cost more than that.
+  // Stop at the limit, so that an oversized list can't make validation expensive.
   for (const [index, member] of layout.members.slice(0, memberCountMax).entries()) {
     const at = `members[${index}]`;
     if (!nodeIdPattern.test(member.id)) {
@@ -91,7 +88,7 @@ export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
         `${at}.zone has ${member.zone.length} characters, but must have 1 to ${zoneLengthMax}.`,
       );
     }
-    // Written this way round so that NaN is refused too.
+    // The negation also rejects NaN.
     if (!(member.weight >= weightMin && member.weight <= weightMax)) {
       report(
         `${at}.weight`,
@@ -102,12 +99,11 @@ export function layoutProblems(layout: Layout): readonly LayoutProblem[] {
   return problems;
 }
 
-/** See `LayoutMember.ringName`. */
 export function ringNameOf({ id, ringName }: Pick<LayoutMember, 'id' | 'ringName'>): string {
   return ringName ?? id;
 }
 
-/** By code unit of the ring name, not by locale: the order must be the same on every machine. */
+/** Compares by code unit instead of locale, so that the order is the same on every machine. */
 export function byRingName(a: LayoutMember, b: LayoutMember): number {
   const [one, other] = [ringNameOf(a), ringNameOf(b)];
   return one < other ? -1 : one > other ? 1 : 0;

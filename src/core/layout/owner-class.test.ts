@@ -4,7 +4,7 @@ import { formatOfMap } from '../cluster-map/map-format.ts';
 import type { Bucket } from './bucket.ts';
 import { copiesMax, copiesOf, ownerClass, ownerClasses } from './owner-class.ts';
 
-test('each pair of numbers has a class of its own, in one byte, and N is the class of N', () => {
+test('each pair of replication factors has a distinct one-byte class, and the class of N is N', () => {
   const classes = new Set<number>();
   for (let present = 1; present <= copiesMax; present++) {
     for (let other = 1; other <= copiesMax; other++) {
@@ -12,7 +12,7 @@ test('each pair of numbers has a class of its own, in one byte, and N is the cla
       expect(copiesOf(ownerClass(pair, 'copy'), 'copy')).toEqual(pair);
       expect(copiesOf(ownerClass(pair, 'tidy'), 'tidy')).toEqual(pair);
       classes.add(ownerClass(pair, 'copy'));
-      // The owners change places, and the bucket keeps its class.
+      // The arrangements swap in the cleanup phase, but the class stays the same.
       expect(ownerClass({ present: other, other: present }, 'tidy')).toBe(ownerClass(pair, 'both'));
     }
     expect(ownerClass({ present, other: present }, undefined)).toBe(present);
@@ -20,7 +20,7 @@ test('each pair of numbers has a class of its own, in one byte, and N is the cla
   expect([classes.size, Math.max(...classes)]).toEqual([225, 254]);
 });
 
-test('a bucket that gets another N has another class than those that have either, and needs a newer format', () => {
+test('a bucket whose N is changing gets a separate class and needs a newer format', () => {
   const withCopies = (copies: Readonly<Record<string, number>>): Arrangement => ({
     members: [],
     buckets: Object.entries(copies).map(([name, replication]) => ({ name, replication }) as Bucket),

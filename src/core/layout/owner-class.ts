@@ -1,8 +1,8 @@
 /**
- * Buckets whose keys have the same owners are of one class: owners, Merkle trees and comparisons are kept by class, and not by bucket. The
- * class of a bucket with N copies is the number N. While a change gives a bucket another N, it has a class of its own, with the numbers
- * before and after the change in it. Unless the change is taken back, it keeps that class in all steps, so that its trees need not be read
- * again. Peers name classes to each other in one byte, so these numbers may not change.
+ * Buckets whose keys have the same replicas form a class. Replica sets, Merkle trees and anti-entropy are tracked per class. A
+ * bucket's class is normally its replication factor. While that factor is changing, the class encodes both the old and the new
+ * value. It stays the same in every phase unless the change is aborted, so the trees don't need rebuilding. Classes are sent to
+ * peers as one byte, so this encoding must not change.
  */
 
 import { assert } from '../assert.ts';
@@ -11,15 +11,14 @@ import type { ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
 /** Identifies the buckets whose keys have the same replicas. It's not a replication factor: use `copiesOf` to get one. */
 export type OwnerClass = number & { readonly brand: 'OwnerClass' };
 
-/** The class of buckets whose replication factor isn't changing. That of a linearizable bucket never changes. */
+/** Returns the class of buckets whose replication factor isn't changing, which includes all linearizable buckets. */
 export function stableOwnerClass(replication: number): OwnerClass {
   return replication as OwnerClass;
 }
 
-/** Copies that a key can have. */
 export const copiesMax = 15;
 
-/** How many copies the keys of a class have by the present arrangement, and by the other one of a change. */
+/** A class's replication factor in the current arrangement and in the other arrangement of a change. */
 export interface ClassCopies {
   readonly present: number;
   readonly other: number;
@@ -38,7 +37,6 @@ export function copiesOf(ownerClass: number, step: ChangeStep | undefined): Clas
   return step === 'tidy' ? { present: after, other: before } : { present: before, other: after };
 }
 
-/** The class of each bucket that there is now. */
 export function ownerClasses({
   present,
   change,

@@ -12,7 +12,7 @@ test.each([
   { a: list(2, 3, 4), b: list(3), either: list(2, 3, 4), both: list(3), first: list(2, 4) },
   { a: list(7), b: list(1, 2, 7, 8), either: list(1, 2, 7, 8), both: list(7), first: list() },
 ])(
-  '$a and $b: $either are in either, $both in both, $first in the first only',
+  '$a and $b have union $either, intersection $both and difference $first',
   ({ a, b, either, both, first }) => {
     expect(inEither(a, b)).toEqual(either);
     expect(inBoth(a, b)).toEqual(both);
@@ -20,7 +20,7 @@ test.each([
   },
 );
 
-test('a list to which nothing is added stays the same', () => {
+test('a union that adds nothing returns the same list', () => {
   const a = list(1, 2, 3);
   expect(inEither(a, list(2))).toBe(a);
 });

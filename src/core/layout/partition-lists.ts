@@ -1,11 +1,11 @@
 /**
- * Lists of partitions in ascending order. A node makes thousands of entries of them when it adopts a cluster map, and serves nobody
- * meanwhile, so they are merged without sets and without sorting.
+ * Set operations on sorted partition lists. They avoid Sets and sorting, because a node processes thousands of entries when it
+ * adopts a cluster map and can't serve requests during that time.
  */
 
 import type { PartitionId } from '../identity.ts';
 
-/** The partitions that are in one of the lists, or in both. Returns `a` where `b` adds nothing. */
+/** Returns the union, or `a` itself if `b` adds nothing. */
 export function inEither(a: readonly PartitionId[], b: readonly PartitionId[]): readonly PartitionId[] {
   const all: PartitionId[] = [];
   let i = 0;
@@ -18,7 +18,6 @@ export function inEither(a: readonly PartitionId[], b: readonly PartitionId[]): 
   return all.length === a.length ? a : all;
 }
 
-/** The partitions that are in both lists. */
 export function inBoth(a: readonly PartitionId[], b: readonly PartitionId[]): readonly PartitionId[] {
   let i = 0;
   return b.filter((partition) => {
@@ -27,7 +26,6 @@ export function inBoth(a: readonly PartitionId[], b: readonly PartitionId[]): re
   });
 }
 
-/** The partitions of the first list that are not in the second. */
 export function inFirstOnly(a: readonly PartitionId[], b: readonly PartitionId[]): readonly PartitionId[] {
   let i = 0;
   return a.filter((partition) => {

@@ -7,7 +7,7 @@ const place = (replication: number, partition: number) => ({
   partition: partitionId(partition),
 });
 
-test('each number of copies has values of its own', () => {
+test('keeps separate values for each replication factor', () => {
   const table = new PartitionTable<string>();
   table.set(place(3, 4_000), 'late');
   table.set(place(3, 0), 'early');
@@ -19,7 +19,7 @@ test('each number of copies has values of its own', () => {
   expect(table.values()).toEqual(['single', 'early', 'late']);
 });
 
-test('a value is deleted once', () => {
+test('delete reports whether a value existed', () => {
   const table = new PartitionTable<number>();
   table.set(place(3, 7), 0);
   expect([place(3, 7), place(3, 7), place(4, 7)].map((each) => table.delete(each))).toEqual([

@@ -1,13 +1,12 @@
 /**
- * A value for each partition and number of copies. Each write of a linearizable key looks into several such tables, for a partition
- * that nobody has asked for lately. An array then touches one line of memory, and a Map three.
+ * A map keyed by replication factor and partition. Each linearizable write looks up a cold entry in several such tables, so this
+ * uses arrays, which touch one cache line where a Map touches three.
  */
 
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';
 import type { PartitionId } from '../identity.ts';
 
 export class PartitionTable<Value> {
-  /** By number of copies, then by partition. */
   readonly #rows: (Value | undefined)[][] = [];
 
   get({ replication, partition }: KeyPartition): Value | undefined {
@@ -22,7 +21,6 @@ export class PartitionTable<Value> {
     row[partition] = value;
   }
 
-  /** Whether it was there. */
   delete(place: KeyPartition): boolean {
     const row = this.#rows[place.replication];
     if (row?.[place.partition] === undefined) return false;
@@ -30,7 +28,7 @@ export class PartitionTable<Value> {
     return true;
   }
 
-  /** The partitions with a value, ascending. */
+  /** Returns the partitions that have a value, in ascending order. */
   partitionsOf(replication: number): readonly PartitionId[] {
     const row = this.#rows[replication] ?? [];
     return row.flatMap((value, partition) => (value === undefined ? [] : (partition as PartitionId)));

@@ -23,7 +23,7 @@ const layout = (count: number, partitions: number): Layout => ({
 test.each([
   { weight: 1, size: 480 },
   { weight: 40, size: 19_200 },
-])('a ring of $size virtual nodes holds each once, in the order of tokens', ({ weight: each, size }) => {
+])('a ring of $size virtual nodes contains each once, sorted by token', ({ weight: each, size }) => {
   const three = members(3).map((member) => ({ ...member, weight: each }));
   const ring = buildRing(three, hash);
   expect(ring.size).toBe(size);
@@ -39,12 +39,12 @@ test.each([
   expect([...ring.high]).toEqual(expected.map(({ token }) => token.high));
 });
 
-test('a virtual node is named by id, zero byte and four bytes of its index', () => {
+test('a virtual node name is the ID, a zero byte and a four-byte index', () => {
   expect([...virtualNodeName(nodeId('ab'), 0x01020304)]).toEqual([0x61, 0x62, 0, 1, 2, 3, 4]);
   expect([virtualNodeCount(1), virtualNodeCount(0.1), virtualNodeCount(10)]).toEqual([160, 16, 1_600]);
 });
 
-test('homes are one frozen array for ever, and preference lists go on with all the other nodes', () => {
+test('replica lists are frozen and reused, and preference lists add all other nodes', () => {
   const placement = new Placement(layout(10, 64), 3, hash);
   for (let i = 0; i < 64; i++) {
     const partition = partitionId(i);
@@ -62,7 +62,7 @@ test('homes are one frozen array for ever, and preference lists go on with all t
   }
 });
 
-test('the table in one piece says what the partitions say one by one', () => {
+test('the flattened table matches the per-partition lookups', () => {
   const placement = new Placement(layout(5, 16), 3, hash);
   expect(placement.memberIds).toEqual(members(5).map(({ id }) => id));
   expect(placement.replicaIndexes).toHaveLength(48);
@@ -72,20 +72,20 @@ test('the table in one piece says what the partitions say one by one', () => {
   }
 });
 
-test('a partition that does not exist is a programming mistake', () => {
+test('asserts on invalid arguments', () => {
   const placement = new Placement(layout(3, 64), 3, hash);
   expect(() => placement.homes(partitionId(64))).toThrow('64');
-  expect(() => new Placement(layout(2, 64), 3, hash)).toThrow('node of its own');
+  expect(() => new Placement(layout(2, 64), 3, hash)).toThrow('its own node');
 });
 
-test('a node that is no member owns nothing', () => {
+test('a non-member owns nothing', () => {
   const placement = new Placement(layout(3, 64), 2, hash);
   expect(placement.ownedPartitions(nodeId('stranger'))).toEqual([]);
   expect(placement.ownedFraction(nodeId('stranger'))).toBe(0);
 });
 
-test('a small cluster has a table of its own that may never change', () => {
-  // Data on disk lies where this table says. If this fails, the placement of every existing cluster has changed.
+test('the placement of a small cluster never changes', () => {
+  // Stored data depends on this table. A failure means that the placement of every existing cluster has changed.
   const placement = new Placement(layout(5, 16), 3, hash);
   const table = Array.from({ length: 16 }, (_, i) =>
     placement

@@ -1,12 +1,9 @@
 /**
- * Placement: which nodes hold a partition. Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2016):
- * walk clockwise from the partition, take the first N nodes in distinct zones (then distinct nodes), and pass by a node
- * that already holds more than (1 + e) of its fair share.
+ * The table that maps partitions to nodes. See bounded-loads.ts for the algorithm.
  *
- * - A pure function of members, N and Q: every machine computes the same table, whatever order the members come in.
- * - Every partition has exactly N homes, all different, and in different zones as long as there are N zones (with fewer
- *   zones, each zone has one).
- * - A look-up is one array read, and gives the same array object every time.
+ * - The table is a pure function of the members, N and Q, and doesn't depend on the order of the members.
+ * - Each partition has N distinct replicas in distinct zones. With fewer than N zones, each zone has at least one.
+ * - A lookup is one array read and always returns the same array.
  */
 
 import { assert } from '../assert.ts';
@@ -16,16 +13,16 @@ import { byRingName, type Layout, type LayoutMember } from './layout.ts';
 import { buildRing, firstAtOrAfter, type Ring } from './ring.ts';
 import { type Hash64, isPartitionCount } from './token.ts';
 
-/** The most nodes that are remembered in preference lists: about 8 MB. */
+/** Limits the cache of preference lists to about 8 MB. */
 const rememberedNodesMax = 1_000_000;
 
 const noPartitions: readonly PartitionId[] = [];
 
 export class Placement {
   readonly layout: Layout;
-  /** N of this table: the layout's own, or that of a bucket with another. */
+  /** The replication factor of this table, which may differ from the layout's default. */
   readonly replication: number;
-  /** All members by id, ascending: what `replicaIndexes` counts in. */
+  /** The sorted member IDs that `replicaIndexes` refers to. */
   readonly memberIds: readonly NodeId[];
   readonly #members: readonly LayoutMember[];
   readonly #ring: Ring;
@@ -34,10 +31,10 @@ export class Placement {
   readonly #owned: ReadonlyMap<NodeId, readonly PartitionId[]>;
   readonly #preferenceLists = new Map<PartitionId, readonly NodeId[]>();
 
-  /** Builds the table. The layout must have no problems (`layoutProblems`) and at least `replication` members. */
+  /** The layout must be valid (`layoutProblems`) and have at least `replication` members. */
   constructor(layout: Layout, replication: number, hash: Hash64) {
     assert(isPartitionCount(layout.partitions), 'the number of partitions is a power of two');
-    assert(replication >= 1 && replication <= layout.members.length, 'every copy has a node of its own');
+    assert(replication >= 1 && replication <= layout.members.length, 'each replica has its own node');
     this.layout = layout;
     this.replication = replication;
     this.#members = [...layout.members].sort(byRingName);
@@ -45,7 +42,7 @@ export class Placement {
     const replicas = assignReplicas(this.#members, this.#ring, layout.partitions, replication);
 
     const table: (readonly NodeId[])[] = [];
-    // Few of the lists are different, and freezing one costs more than everything else that a partition needs.
+    // Share equal lists: few are distinct, and freezing one is the most expensive step per partition.
     const lists = new Map<string, readonly NodeId[]>();
     const owned = this.#members.map((): PartitionId[] => []);
     for (let partition = 0; partition < layout.partitions; partition++) {
@@ -67,43 +64,44 @@ export class Placement {
     this.#owned = new Map(ids.map((id, index) => [id, owned[index] ?? noPartitions]));
   }
 
-  /** The N nodes that hold a partition, in the order of preference. The same object every time; do not change it. */
+  /** Returns the partition's N replicas in preference order. Don't modify the result. */
   homes(partition: PartitionId): readonly NodeId[] {
     const replicas = this.#replicas[partition];
-    assert(replicas !== undefined, `partition ${partition} is none of ${this.layout.partitions}`);
+    assert(
+      replicas !== undefined,
+      `partition ${partition} is out of range for ${this.layout.partitions} partitions`,
+    );
     return replicas;
   }
 
   /**
-   * The whole table in one piece, for clients that place keys themselves: N entries for each partition, in the order of
-   * preference, each an index into `memberIds`. The same object every time; do not change it.
+   * The flattened table for client-side routing: N indexes into `memberIds` per partition, in preference order. Don't modify it.
    */
   get replicaIndexes(): Uint16Array {
     return this.#replicaIndexes;
   }
 
-  /** The homes of a partition, then every other node in the order in which it stands in for a home that has failed. */
+  /** Returns the partition's replicas, followed by all other nodes in fallback order. */
   preferenceList(partition: PartitionId): readonly NodeId[] {
     const known = this.#preferenceLists.get(partition);
     if (known !== undefined) return known;
     const list = Object.freeze(this.#walkAll(partition));
-    // Forgets all lists at once. With some hundred nodes everything fits, and with more a list is soon needed again.
+    // Simply clear a full cache. It only fills up in clusters of more than several hundred nodes, and refills quickly.
     if ((this.#preferenceLists.size + 1) * list.length > rememberedNodesMax) this.#preferenceLists.clear();
     this.#preferenceLists.set(partition, list);
     return list;
   }
 
-  /** Whether a node is one of the N homes of a partition. */
   isReplica(partition: PartitionId, node: NodeId): boolean {
     return this.homes(partition).includes(node);
   }
 
-  /** The partitions that a node is a home of, ascending; none if it is no member. Do not change it. */
+  /** Returns the node's partitions in ascending order, or none if it isn't a member. Don't modify the result. */
   ownedPartitions(node: NodeId): readonly PartitionId[] {
     return this.#owned.get(node) ?? noPartitions;
   }
 
-  /** The part of all data that a node holds a copy of, from 0 to 1: N / members for each if all weights are equal. */
+  /** Returns the fraction of all data that the node stores, which is N / members if weights are equal. */
   ownedFraction(node: NodeId): number {
     return this.ownedPartitions(node).length / this.layout.partitions;
   }

@@ -14,7 +14,7 @@ import {
 
 const bucketNames = fc.stringMatching(/^[a-z0-9_.-]{1,64}$/);
 
-test('a record key comes apart into what it was made of', () => {
+test('a record key round-trips', () => {
   fc.assert(
     fc.property(bucketNames, fc.uint8Array({ maxLength: 100 }), (bucket, key) => {
       expect(isBucketName(bucket)).toBe(true);
@@ -23,7 +23,7 @@ test('a record key comes apart into what it was made of', () => {
   );
 });
 
-test('bytes that are no record key are read as absent, and never throw', () => {
+test('returns undefined for bytes that are not a record key', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
       const name = readRecordKey(bytes);
@@ -38,7 +38,7 @@ test('bytes that are no record key are read as absent, and never throw', () => {
   expect(readRecordKey(ascii(`${'b'.repeat(bucketNameLengthMax)}\0`))?.key).toEqual(new Uint8Array(0));
 });
 
-test('only bucket names are put into a record key', () => {
+test('rejects invalid bucket names', () => {
   const names = ['', 'B', 'a/b', 'ü', 'a\0b', 'b'.repeat(65)];
   expect(names.filter(isBucketName)).toEqual([]);
   for (const name of names) expect(() => recordKeyOf(name, new Uint8Array(1))).toThrow('bucket name');
@@ -47,7 +47,7 @@ test('only bucket names are put into a record key', () => {
 const few = fc.array(fc.constantFrom(0, 1, 2, 97, 255), { maxLength: 4 }).map((all) => Uint8Array.from(all));
 const groups = few.filter(({ length }) => length > 0);
 
-test('a grouped key comes apart into what it was made of, and never is another key', () => {
+test('a grouped key round-trips and never collides with another key', () => {
   fc.assert(
     fc.property(groups, few, groups, few, (group, key, otherGroup, otherKey) => {
       const recordKey = groupedRecordKeyOf('b', group, key);
@@ -64,7 +64,7 @@ test('a grouped key comes apart into what it was made of, and never is another k
   );
 });
 
-test('keys of a group are in the order of their bytes, are placed by the group, and lie with those of their bucket', () => {
+test('grouped keys sort by their bytes, are placed by their group, and fall in the range of their bucket', () => {
   fc.assert(
     fc.property(groups, few, few, (group, key, other) => {
       const [one, two] = [groupedRecordKeyOf('b', group, key), groupedRecordKeyOf('b', group, other)];
@@ -77,7 +77,7 @@ test('keys of a group are in the order of their bytes, are placed by the group, 
   );
 });
 
-test('a record key whose group is cut off is none', () => {
+test('rejects a record key with a truncated group', () => {
   const recordKey = groupedRecordKeyOf('b', Uint8Array.of(1, 2, 3), new Uint8Array(0));
   expect(readRecordKey(recordKey)).toBeDefined();
   for (let length = 0; length < recordKey.length; length++)

@@ -1,31 +1,30 @@
 /**
- * The ring of virtual nodes (Karger et al. 1997; Dynamo section 4.2): each member stands at many tokens, so that its
- * share is near its weight, and so that what it gives up or takes over is spread over all others.
+ * The ring of virtual nodes (Karger et al. 1997; Dynamo section 4.2). Each member has many tokens, so its share tracks its weight
+ * and a membership change is spread over all other members.
  */
 
 import { assert } from '../assert.ts';
 import { type LayoutMember, ringNameOf } from './layout.ts';
 import type { Hash64 } from './token.ts';
 
-/** How many virtual nodes a member of weight 1 has. All nodes must use the same number, for as long as the cluster lives. */
+/** Must be the same on all nodes and must not change during a cluster's lifetime. */
 export const virtualNodesPerWeight = 160;
 
-/** All virtual nodes, sorted by token. An owner is an index into the members that the ring was built from. */
+/** The virtual nodes, sorted by token. `owner` holds indexes into the members that the ring was built from. */
 export interface Ring {
   readonly size: number;
-  /** The upper halves of the tokens, ascending. */
+  /** The high 32 bits of each token. */
   readonly high: Uint32Array;
   readonly owner: Uint16Array;
 }
 
-/** How many virtual nodes a member of this weight has: at least one. */
 export function virtualNodeCount(weight: number): number {
   return Math.max(1, Math.round(virtualNodesPerWeight * weight));
 }
 
 /**
- * The bytes that are hashed for virtual node `index` of a member: the ring name in ASCII, a zero byte, and the index as four
- * bytes, most significant first. These bytes may never change, because they decide who owns every partition.
+ * Returns the hash input for a virtual node: the ASCII ring name, a zero byte and the index as a big-endian u32. Placement depends
+ * on these bytes, so they must never change.
  */
 export function virtualNodeName(ringName: string, index: number): Uint8Array {
   const name = new Uint8Array(ringName.length + 5);
@@ -38,7 +37,7 @@ export function virtualNodeName(ringName: string, index: number): Uint8Array {
   return name;
 }
 
-/** Builds the ring of `members`. They must be sorted by ring name, because equal tokens are ordered by owner. */
+/** `members` must be sorted by ring name, because member order breaks ties between equal tokens. */
 export function buildRing(members: readonly LayoutMember[], hash: Hash64): Ring {
   let size = 0;
   for (const member of members) size += virtualNodeCount(member.weight);
@@ -66,7 +65,7 @@ export function buildRing(members: readonly LayoutMember[], hash: Hash64): Ring 
   };
 }
 
-/** The position of the first virtual node whose token is not before `startHigh`, going round past the last to 0. */
+/** Returns the position of the first virtual node at or after `startHigh`, wrapping around to 0. */
 export function firstAtOrAfter(ring: Ring, startHigh: number): number {
   let from = 0;
   let to = ring.size;
@@ -86,12 +85,12 @@ function writeIndex(name: Uint8Array, index: number): void {
   name[end - 1] = index;
 }
 
-/** Below so many virtual nodes, counting 65,536 digits takes longer than sorting them. */
+/** Below this size, 8-bit digits are faster than counting 65,536 digit values. */
 const smallRing = 16_384;
 
 /**
- * Returns the positions sorted by token. Equal tokens keep their order. A radix sort, least significant digit first, takes some
- * milliseconds for 160,000 virtual nodes; a comparison sort takes a tenth of a second.
+ * Returns the positions, stably sorted by token. For 160,000 virtual nodes, this LSD radix sort takes a few milliseconds and a
+ * comparison sort takes 100.
  */
 function orderByToken(high: Uint32Array, low: Uint32Array): Uint32Array {
   const digitBits = high.length < smallRing ? 8 : 16;

@@ -29,7 +29,7 @@ const withBuckets = (...others: readonly Bucket[]): Map => ({
   present: { members, buckets: others },
 });
 
-test('owners stay where members only move, and where buckets come and go', () => {
+test('replicas stay the same if members only move, or buckets are added or removed', () => {
   const others = [
     withMembers(memberOf('b', { host: '127.0.0.2' }), memberOf('a')),
     withBuckets(...buckets, bucketOf('z', 3)),
@@ -39,7 +39,7 @@ test('owners stay where members only move, and where buckets come and go', () =>
     expect([hasSameOwners(map, other), hasSameOwners(other, map)]).toEqual([true, true]);
 });
 
-test('owners are others with other members, weights, zones or N, and while a change is under way', () => {
+test('replicas differ if members, weights, zones or N differ, or during a change', () => {
   const others = [
     withMembers(...members, memberOf('c')),
     withMembers(memberOf('a'), memberOf('b', { weight: 2 })),

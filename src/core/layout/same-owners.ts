@@ -1,12 +1,10 @@
-/**
- * Whether two maps give every key the same owners. Then what replicas know of each other under one map is also true under the
- * other.
- */
-
 import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { LayoutMember } from './layout.ts';
 
-/** Also false where only a look at all partitions could tell. A bucket that only one of the maps has does not matter. */
+/**
+ * Returns true if two maps give every key the same replicas, so that what replicas know about each other stays valid. It is
+ * conservative and doesn't compare individual partitions. Buckets that exist in only one map are ignored.
+ */
 export function hasSameOwners(
   one: Pick<ClusterMap, 'present' | 'change'>,
   other: Pick<ClusterMap, 'present' | 'change'>,
@@ -21,7 +19,7 @@ export function hasSameOwners(
   );
 }
 
-/** All of members that placement depends on. */
+/** Serializes the member fields that affect placement. */
 function placesOf(members: readonly LayoutMember[]): string {
   return members
     .map(({ id, ringName, zone, weight }) => JSON.stringify([id, ringName, zone, weight]))

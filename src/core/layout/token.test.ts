@@ -36,11 +36,11 @@ test.each([
   [4_096, 0xffffffff, 4_095],
   [65_536, 0xfffeffff, 65_534],
   [65_536, 0xffffffff, 65_535],
-])('of %i partitions, the token with upper half %i is in number %i', (count, high, partition) => {
+])('with %i partitions, a token with high bits %i is in partition %i', (count, high, partition) => {
   expect(partitionOf({ high, low: 0xffffffff }, count)).toBe(partition);
 });
 
-test('a ring is cut into a power of two of partitions, at most 65,536', () => {
+test('the partition count is a power of two, at most 65,536', () => {
   expect([1, 2, 4_096, 65_536].filter(isPartitionCount)).toHaveLength(4);
   expect([0, -1, 3, 1.5, 131_072, Number.NaN].filter(isPartitionCount)).toEqual([]);
   expect(() => partitionOf({ high: 0, low: 0 }, 3)).toThrow('power of two');

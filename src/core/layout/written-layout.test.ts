@@ -20,13 +20,13 @@ function layout(members: readonly LayoutMember[], copies: Readonly<Record<string
   return { members, partitions, copies: new Map(Object.entries(copies)) };
 }
 
-/** What becomes of data that were written under `before` when the node starts under `after`. */
+/** Returns the decision for data written under `before` when the node starts under `after`. */
 function change(before: Ownership, after: Ownership): LayoutDecision {
   const first = decideLayout(undefined, before, hash);
   return decideLayout(first.kind === 'serve' ? first.remember : '', after, hash);
 }
 
-test('the same layout is served, in whatever order its members come', () => {
+test('serves the same layout regardless of member order', () => {
   const before = layout(four, { default: 2, carts: 3 });
   const after = layout([...four].reverse(), { carts: 3, default: 2 });
   expect(change(before, after)).toEqual(decideLayout(undefined, before, hash));
@@ -35,18 +35,18 @@ test('the same layout is served, in whatever order its members come', () => {
 test.each([
   ['another zone', [four[0], four[1], four[2], member('n4', 'a')], 2, 'members.n4.zone was b and is a'],
   ['another weight', [member('n1', 'a', 4), ...four.slice(1)], 2, 'members.n1.weight was 1 and is 4'],
-  ['one member more', [...four, member('n5', 'b')], 2, 'member n5 was added'],
-  ['one member less', four.slice(0, 3), 2, 'member n4 was removed'],
+  ['an added member', [...four, member('n5', 'b')], 2, 'member n5 was added'],
+  ['a removed member', four.slice(0, 3), 2, 'member n4 was removed'],
   [
-    'a machine under another name',
+    'a replacement with a different ID',
     [...four.slice(0, 3), member('n5', 'b')],
     2,
-    'member n4 was removed (a machine that replaces it must be called n4 again)',
+    'member n4 was removed (its replacement must also have the ID n4)',
     'member n5 was added',
   ],
-  ['more copies', four, 3, 'buckets.default.replication (or cluster.replication) was 2 and is 3'],
-  ['fewer copies', four, 1, 'buckets.default.replication (or cluster.replication) was 2 and is 1'],
-] as const)('%s is refused, and named', (_, members, copies, ...named) => {
+  ['more replicas', four, 3, 'buckets.default.replication (or cluster.replication) was 2 and is 3'],
+  ['fewer replicas', four, 1, 'buckets.default.replication (or cluster.replication) was 2 and is 1'],
+] as const)('rejects and reports %s', (_, members, copies, ...named) => {
   const decision = change(
     layout(four, { default: 2 }),
     layout(members as LayoutMember[], { default: copies }),
@@ -55,15 +55,15 @@ test.each([
   expect(decision.kind === 'refuse' && decision.partitions).toBeGreaterThan(0);
 });
 
-test('a change that leaves all owners as they are is served, and remembered', () => {
-  // Three copies on three members: each owns everything, whatever its zone and weight.
+test('serves and stores a change that keeps all replicas', () => {
+  // With three replicas on three members, each member has everything regardless of zone and weight.
   const three = four.slice(0, 3);
   const after = layout([member('n1', 'x', 3), ...three.slice(1)], { default: 3 });
   expect(change(layout(three, { default: 3 }), after)).toEqual(decideLayout(undefined, after, hash));
   expect(change(layout(four, { default: 2 }), layout(four, { default: 2, carts: 3 })).kind).toBe('serve');
 });
 
-test('a bucket that was removed and comes back with another number of copies is refused: its data are still there', () => {
+test('rejects a removed bucket that returns with another replication factor, because its data still exists', () => {
   const removed = change(layout(four, { default: 2, carts: 3 }), layout(four, { default: 2 }));
   expect(removed.kind).toBe('serve');
   const back = decideLayout(
@@ -76,12 +76,12 @@ test('a bucket that was removed and comes back with another number of copies is 
   });
 });
 
-test('a text that no release has written is damage', () => {
+test('treats unrecognized text as corrupt', () => {
   for (const text of ['', '{', '{}', '{"members":[]}', 'null'])
     expect(decideLayout(text, layout(four, { default: 2 }), hash)).toEqual({ kind: 'damaged' });
 });
 
-test('a layout is served exactly when every partition keeps its set of owners', () => {
+test('serves a layout if and only if every partition keeps its replicas', () => {
   const someMembers = fc
     .uniqueArray(fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5'), { minLength: 3 })
     .chain((ids) =>

@@ -1,9 +1,7 @@
 /**
- * The layout under which a node's data were written. The owners of a key follow from the members, their zones and weights, and
- * the number of copies. When one of these changes, nothing moves the data: the new owners would answer "absent" for acknowledged
- * keys, and former owners would bring deleted ones back.
- *
- * So a node serves its data only under a layout that gives every partition of every bucket the same set of owners.
+ * Guards against configuration changes that would strand data. Changing members, zones, weights or replication factors changes a
+ * key's replicas without moving its data. The new replicas would then miss acknowledged keys, and the old ones would resurrect
+ * deleted keys. A node therefore serves its data only under a layout that keeps the replicas of every partition in every bucket.
  */
 
 import { assert } from '../assert.ts';
@@ -13,39 +11,41 @@ import type { Layout, LayoutMember } from './layout.ts';
 import { Placement } from './placement.ts';
 import type { Hash64 } from './token.ts';
 
-/** What decides who owns which key. */
+/** The inputs that determine placement. */
 export interface Ownership {
   readonly members: readonly LayoutMember[];
   readonly partitions: number;
-  /** Copies of each key, by bucket. Buckets that were removed are remembered, because their data are still there. */
+  /** The replication factor of each bucket. Includes removed buckets, because their data is still on disk. */
   readonly copies: ReadonlyMap<string, number>;
 }
 
 export type LayoutDecision =
-  /** `remember`: the text to store, for the next start. */
+  /** `remember` is the text to store for the next start. */
   | { readonly kind: 'serve'; readonly remember: string }
   | {
       readonly kind: 'refuse';
-      /** What differs, in the words of the configuration file: `members.n4.zone was b and is a`. */
+      /** The differences, in the terms of the configuration file: `members.n4.zone was b and is a`. */
       readonly changes: readonly string[];
-      /** Partitions that would get other owners. */
+      /** The number of partitions whose replicas would change. */
       readonly partitions: number;
-      /** The text to store if the change turns out to be harmless, because no node has any data. */
+      /** The text to store if the change turns out to be harmless because no node has data. */
       readonly remember: string;
-      /** Members of the former layout that are members still: they may have data. */
+      /** The members of both the old and the new layout, which may have data. */
       readonly remaining: readonly NodeId[];
     }
-  /** No release has written a text like the stored one. */
+  /** The stored text is corrupt. */
   | { readonly kind: 'damaged' };
 
-/** What decides the owners under a layout with these buckets. */
 export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownership {
   const copies = new Map<string, number>();
   for (const { name, replication } of buckets) copies.set(name, replication);
   return { members: layout.members, partitions: layout.partitions, copies };
 }
 
-/** Decides whether data that were written under `written` may be served now. `undefined`: new data, or an earlier release's. */
+/**
+ * Decides whether data written under the layout `written` may be served. `written` is undefined for a new store or one from an
+ * earlier release.
+ */
 export function decideLayout(written: string | undefined, now: Ownership, hash: Hash64): LayoutDecision {
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };
   const before = parse(written, now.partitions);
@@ -60,7 +60,7 @@ export function decideLayout(written: string | undefined, now: Ownership, hash: 
   return { kind: 'refuse', changes: changesBetween(before, after), partitions, remember, remaining };
 }
 
-/** Partitions that have another set of owners in at least one bucket of `before`. */
+/** Counts the partitions whose replicas change in at least one bucket of `before`. */
 function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): number {
   const moved = new Set<number>();
   const compared = new Set<string>();
@@ -80,7 +80,7 @@ function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): num
   return moved.size;
 }
 
-/** The set of owners of each partition as a text, whatever their order. */
+/** Returns each partition's replica set as an order-independent string. */
 function ownersOf({ members, partitions }: Ownership, copies: number, hash: Hash64): readonly string[] {
   const placement = new Placement({ version: 1, members, replication: copies, partitions }, copies, hash);
   return Array.from({ length: partitions }, (_, partition) =>
@@ -96,7 +96,7 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
   for (const { id, zone, weight } of before.members) {
     const now = membersAfter.get(id);
     if (now === undefined) {
-      const hint = hasNewMember ? ` (a machine that replaces it must be called ${id} again)` : '';
+      const hint = hasNewMember ? ` (its replacement must also have the ID ${id})` : '';
       changes.push(`member ${id} was removed${hint}`);
     } else {
       if (now.zone !== zone) changes.push(`members.${id}.zone was ${zone} and is ${now.zone}`);
@@ -110,11 +110,11 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
     if (now !== copies)
       changes.push(`buckets.${bucket}.replication (or cluster.replication) was ${copies} and is ${now}`);
   }
-  assert(changes.length > 0, 'owners change only with what decides them');
+  assert(changes.length > 0, 'replicas change only if a placement input changes');
   return changes;
 }
 
-/** Stored as this text, with everything in order, so that equal layouts are equal texts. These names may not change. */
+/** Serializes canonically, so that equal layouts have equal text. The field names are stored and must not change. */
 function textOf({ members, copies }: Ownership): string {
   return JSON.stringify({
     members: [...members]
@@ -124,7 +124,7 @@ function textOf({ members, copies }: Ownership): string {
   });
 }
 
-/** The number of partitions is stored apart, and never changes. */
+/** The partition count is stored separately and never changes. */
 function parse(text: string, partitions: number): Ownership | undefined {
   try {
     const { members, copies } = JSON.parse(text) as {

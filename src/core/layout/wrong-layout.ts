@@ -1,7 +1,4 @@
-/**
- * A call was placed by another cluster map than the one that this node uses. Nothing was done: the caller has to place the key
- * again.
- */
+/** The request was routed with a different cluster map than this node's. It wasn't executed, and the caller must route it again. */
 export class WrongLayoutError extends Error {
   override readonly name = 'WrongLayoutError';
 }

@@ -1,13 +1,13 @@
-/** Who is at the other end of a connection, as far as a verified certificate says so. */
+/** The subject of a peer's verified certificate. */
 
 import { type Bearer, parseBearerUri } from './bearer.ts';
 
 export interface Caller {
-  /** The common name of the subject. Empty: it has none. */
+  /** Empty if the subject has no common name. */
   readonly commonName: string;
-  /** Alternative names of the subject (RFC 5280, 4.2.1.6). */
+  /** The subject alternative names (RFC 5280, 4.2.1.6). */
   readonly names: AlternativeNames;
-  /** The node or client that `kindred certs` made the certificate for. */
+  /** The node or client that `kindred certs` issued the certificate to. */
   readonly bearer: Bearer | undefined;
 }
 
@@ -17,14 +17,14 @@ export interface AlternativeNames {
   readonly addresses: readonly string[];
 }
 
-/** The caller that a certificate names. `alternativeNames` and `commonName` are as Node's `X509Certificate` gives them. */
+/** The arguments are in the format of Node's `X509Certificate`. */
 export function callerOf(commonName: string, alternativeNames: string | undefined): Caller {
   const names = parseAlternativeNames(alternativeNames ?? '');
   const bearers = names.uris.flatMap((uri) => parseBearerUri(uri) ?? []);
   return { commonName, names, bearer: bearers[0] };
 }
 
-/** `DNS:n1, IP Address:10.0.0.1, URI:kindred://prod/node/n1`. A name that could be mistaken for several is in quotes, as JSON. */
+/** Parses `DNS:n1, IP Address:10.0.0.1, URI:kindred://prod/node/n1`. Ambiguous names are quoted as JSON strings. */
 export function parseAlternativeNames(text: string): AlternativeNames {
   const names = { dns: [] as string[], uris: [] as string[], addresses: [] as string[] };
   for (const [, kind, quoted, plain] of text.matchAll(

@@ -1,18 +1,16 @@
-/** How long a certificate still lives, and when people should hear of it. */
-
-/** Milliseconds since 1970. */
+/** A certificate's validity period, in Unix milliseconds. */
 export interface Life {
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
 }
 
 const dayMs = 24 * 60 * 60 * 1000;
-/** Time enough for a person to make a new one. */
+/** Leaves an operator enough time to renew the certificate. */
 const warningMs = 14 * dayMs;
-/** Certificates of a few hours are renewed by a program, and mostly after two thirds of their life. */
+/** Short-lived certificates are renewed automatically, usually after two thirds of their lifetime. */
 const warningShare = 1 / 5;
 
-/** Negative once it has expired. */
+/** Negative after expiry. */
 export function daysLeft({ notAfterMs }: Life, nowMs: number): number {
   return (notAfterMs - nowMs) / dayMs;
 }
@@ -21,7 +19,7 @@ export function isValidAt({ notBeforeMs, notAfterMs }: Life, nowMs: number): boo
   return notBeforeMs <= nowMs && nowMs <= notAfterMs;
 }
 
-/** Whether it should have been renewed by now. */
+/** Returns true if the certificate should have been renewed by now. */
 export function isOverdue({ notBeforeMs, notAfterMs }: Life, nowMs: number): boolean {
   return notAfterMs - nowMs < Math.min(warningMs, (notAfterMs - notBeforeMs) * warningShare);
 }

@@ -1,4 +1,4 @@
-/** Why a certificate is not accepted, for people. The codes are those of OpenSSL, as Node gives them. */
+/** Turns OpenSSL's certificate error codes into readable messages. */
 
 import { isValidAt, type Life } from './certificate-life.ts';
 
@@ -25,7 +25,7 @@ const problems: ReadonlyMap<string, CertificateProblem> = new Map([
   ['ERR_TLS_CERT_ALTNAME_INVALID', 'wrong-host'],
 ]);
 
-/** The problem behind a code. `undefined`: the code is about something else than a certificate. */
+/** Returns undefined if the code isn't about a certificate. */
 export function certificateProblem(code: string): CertificateProblem | undefined {
   return (
     problems.get(code) ?? (/^(CERT|CRL|INVALID_CA|PATH_LENGTH|HOSTNAME)/.test(code) ? 'other' : undefined)
@@ -33,8 +33,8 @@ export function certificateProblem(code: string): CertificateProblem | undefined
 }
 
 /**
- * What is wrong with a certificate, to follow "the certificate". `life` is that of the certificate at the end of the chain, which may be
- * valid while one above it is not.
+ * Returns a phrase that follows "the certificate". `life` is the leaf certificate's, which may be valid even though an issuer's
+ * isn't.
  */
 export function problemText(
   problem: CertificateProblem,
@@ -44,7 +44,7 @@ export function problemText(
 ): string {
   const time = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;
   const isOwn = life !== undefined && !isValidAt(life, nowMs);
-  const clock = `the clock here says ${time(nowMs)}`;
+  const clock = `the local time is ${time(nowMs)}`;
   switch (problem) {
     case 'untrusted':
       return 'is signed by an authority that is not trusted here';
@@ -54,8 +54,8 @@ export function problemText(
         : `has expired, or its authority has: ${clock}`;
     case 'not-yet-valid':
       return isOwn
-        ? `is valid from ${time(life.notBeforeMs)} on, and ${clock}: compare the clocks`
-        : `is not valid yet, or its authority is not: ${clock}, so compare the clocks`;
+        ? `is not valid until ${time(life.notBeforeMs)}, and ${clock}: compare the clocks`
+        : `or its CA is not valid yet: ${clock}, so compare the clocks`;
     case 'wrong-use':
       return 'was made for another use';
     case 'wrong-host':

@@ -25,7 +25,7 @@ test.each([
   expect(problem === undefined).toBe(accepted);
 });
 
-test('a node that joins knows the authority, and not yet the cluster', () => {
+test('a joining node accepts any cluster name from its CA', () => {
   const names = { template: own, cluster: undefined };
   expect(impostorProblem(callerOf('', 'URI:kindred://shop/node/n1'), undefined, names)).toBeUndefined();
   expect(impostorProblem(callerOf('', 'URI:kindred://shop/client/n1'), undefined, names)).toMatch(

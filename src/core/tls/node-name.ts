@@ -1,18 +1,18 @@
-/** Which certificates are those of nodes. */
-
 import type { AlternativeNames, Caller } from './caller.ts';
 
-/** What a certificate has to name. In `template`, `{cluster}` and `{id}` stand for the cluster and the node. */
+/** The name that a node's certificate must have. */
 export interface NodeNameOptions {
   /** `kindred://{cluster}/node/{id}`, or a DNS name such as `{id}.kindred.example.com`. */
   readonly template: string;
-  /** `undefined`: any. */
+  /** If undefined, any cluster matches. */
   readonly cluster: string | undefined;
 }
 
 const idPattern = '[a-z0-9-]+';
 
-/** Says why the bearer of a certificate cannot be the node `id`, or any node of the cluster if `id` is `undefined`. `undefined`: it can be. */
+/**
+ * Returns the reason that the certificate can't belong to node `id` (or to any node, if `id` is undefined), or undefined if it can.
+ */
 export function impostorProblem(
   { names, bearer }: Pick<Caller, 'names' | 'bearer'>,
   id: string | undefined,
@@ -21,17 +21,17 @@ export function impostorProblem(
   const wanted = template.replaceAll('{cluster}', cluster ?? idPattern).replaceAll('{id}', id ?? idPattern);
   if (isNamed(names, wanted)) return undefined;
   if (bearer?.kind === 'client') {
-    return `the certificate is that of the client ${JSON.stringify(bearer.name)}, and not of a node`;
+    return `the certificate belongs to the client ${JSON.stringify(bearer.name)}, not to a node`;
   }
   if (bearer !== undefined && cluster !== undefined && bearer.cluster !== cluster) {
-    return `the certificate is that of a node of the cluster ${JSON.stringify(bearer.cluster)}, and this is ${JSON.stringify(cluster)}`;
+    return `the certificate belongs to a node of the cluster ${JSON.stringify(bearer.cluster)}, but this cluster is ${JSON.stringify(cluster)}`;
   }
   const carried = [...names.uris, ...names.dns, ...names.addresses].map((name) => JSON.stringify(name));
   const expected = template.replaceAll('{cluster}', cluster ?? 'CLUSTER').replaceAll('{id}', id ?? 'ID');
-  return `the certificate names ${carried.join(', ') || 'nobody'}, and not ${JSON.stringify(expected)} (tls.node_name)`;
+  return `the certificate names ${carried.join(', ') || 'nothing'} instead of ${JSON.stringify(expected)} (tls.node_name)`;
 }
 
-/** `wanted` may hold patterns in the place of a cluster or an id. */
+/** `wanted` may contain `idPattern` in place of the cluster or the ID. */
 function isNamed({ dns, uris, addresses }: AlternativeNames, wanted: string): boolean {
   const pattern = new RegExp(
     `^${wanted
@@ -41,7 +41,7 @@ function isNamed({ dns, uris, addresses }: AlternativeNames, wanted: string): bo
   );
   if (wanted.includes('://')) return uris.some((uri) => pattern.test(uri));
   const parent = wanted.slice(wanted.indexOf('.'));
-  // A wildcard stands for the whole first label (RFC 6125, 6.4.3).
+  // A wildcard matches the whole first label (RFC 6125, 6.4.3).
   const isCovered = (name: string): boolean => wanted.includes('.') && name === `*${parent}`;
   return [...dns, ...addresses].some((name) => pattern.test(name) || isCovered(name));
 }

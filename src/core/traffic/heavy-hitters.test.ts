@@ -11,14 +11,14 @@ test('counts are exact while there is room', () => {
   ]);
 });
 
-test('whatever comes often enough is found, however many others come once', () => {
+test('finds a frequent item among many unique ones', () => {
   const hitters = new HeavyHitters(10);
   for (let index = 0; index < 10_000; index++) hitters.add(index % 4 === 0 ? 'hot' : `once ${index}`);
   expect(hitters.top(5).map(({ name }) => name)).toEqual(['hot']);
   expect(hitters.top(1)[0]?.count).toBeGreaterThanOrEqual(2_500);
 });
 
-test('no count is too low, and none is too high by more than its error', () => {
+test('never undercounts, and overcounts by at most the error bound', () => {
   const names = fc.array(fc.integer({ min: 0, max: 12 }).map(String), { maxLength: 300 });
   fc.assert(
     fc.property(names, (added) => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { HotSpots } from './hot-spots.ts';
 
-test('a key that all want stands out, with about its rate', () => {
+test('reports a hot key with its approximate rate', () => {
   const spots = new HotSpots(0);
   // 1,000 operations a second, every other one on the same key.
   for (let at = 0; at < 10_000; at++)
@@ -18,7 +18,7 @@ test('a key that all want stands out, with about its rate', () => {
   expect(callers).toEqual([{ name: 'somebody', perSecond }]);
 });
 
-test('what was long ago is not shown', () => {
+test('drops old samples', () => {
   const spots = new HotSpots(0);
   spots.add('old', 'write', 'somebody', 5);
   expect(spots.report(3, 60_000)).toMatchObject({ seconds: 60, perSecond: 0, writes: [] });
