@@ -52,15 +52,15 @@ export function securePorts(
   const { certificate, key, ca, reloadMs } = tls;
   if (certificate === undefined || key === undefined) return undefined;
   const names: NodeNameOptions = { template: tls.nodeName, cluster: cluster.id };
-  const problemOf =
-    tls.peers === 'off' ? undefined : (bearer: Caller) => impostorProblem(bearer, node, names);
+  const problemOf = (bearer: Caller): string | undefined =>
+    tls.peers === 'off' ? undefined : impostorProblem(bearer, node, names);
   const certificates = new Certificates(
     { env, log },
     {
       files: { certificate, key, ca },
       reloadMs,
       problemOf,
-      hasPeers: tls.peers === 'off' ? undefined : hasPeers,
+      hasPeers: () => tls.peers !== 'off' && hasPeers(),
     },
   );
   metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);

@@ -49,7 +49,7 @@ function open(hasPeers = true): Certificates {
   );
   const certificates = new Certificates(
     { env: { ...system, clock }, log },
-    { files: credentials.files, reloadMs: 3_600_000, hasPeers: () => hasPeers },
+    { files: credentials.files, reloadMs: 3_600_000, problemOf: () => undefined, hasPeers: () => hasPeers },
   );
   onTestFinished(() => certificates.stop());
   return certificates;

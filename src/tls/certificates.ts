@@ -30,9 +30,9 @@ export interface CertificatesOptions {
   readonly files: CredentialFiles;
   readonly reloadMs: number;
   /** Returns the reason that peers would reject the certificate's name for this node, if any. */
-  readonly problemOf?: ((bearer: Caller) => string | undefined) | undefined;
+  readonly problemOf: (bearer: Caller) => string | undefined;
   /** Returns true if peers must accept the certificate. A single node may use a server-only certificate. */
-  readonly hasPeers?: (() => boolean) | undefined;
+  readonly hasPeers: () => boolean;
 }
 
 export class Certificates implements BackgroundService {
@@ -67,7 +67,7 @@ export class Certificates implements BackgroundService {
     } catch (cause) {
       throw new ConfigError([`tls: ${(cause as Error).message}`], { cause });
     }
-    const problem = problemOf?.(this.#current.bearer);
+    const problem = problemOf(this.#current.bearer);
     if (problem !== undefined) log.warn(`other nodes will reject this node's certificate: ${problem}`);
     this.#timer = env.timers.every(reloadMs, () => void this.look());
     void this.#checkCurrent();
@@ -156,13 +156,13 @@ export class Certificates implements BackgroundService {
     if (invalid !== undefined && this.#invalidLink(current) === undefined) {
       return `${invalid.role === 'node' ? file : nameOf(invalid)} has expired or is not valid yet`;
     }
-    const wrongName = this.#options.problemOf?.(next.bearer);
-    if (wrongName !== undefined && this.#options.problemOf?.(current.bearer) === undefined)
+    const wrongName = this.#options.problemOf(next.bearer);
+    if (wrongName !== undefined && this.#options.problemOf(current.bearer) === undefined)
       return `${file}: ${wrongName}`;
     if (!next.allowsServerAuth && current.allowsServerAuth) {
       return `${file} is not a server certificate: its extended key usage lacks serverAuth`;
     }
-    if (this.#options.hasPeers?.() !== true) return undefined;
+    if (!this.#options.hasPeers()) return undefined;
     const rejection = await this.#rejectionOf(next);
     return rejection !== undefined && (await this.#rejectionOf(current)) === undefined
       ? rejection
@@ -194,7 +194,7 @@ export class Certificates implements BackgroundService {
     const current = this.#current;
     // An expired certificate has its own alarm.
     const isInvalid = this.#invalidLink(current) !== undefined;
-    if (this.#options.hasPeers?.() === true && !isInvalid && this.#accepted !== current) {
+    if (this.#options.hasPeers() && !isInvalid && this.#accepted !== current) {
       const rejection = await this.#rejectionOf(current);
       if (current !== this.#current) return;
       this.#rejection = rejection;

@@ -33,7 +33,10 @@ export async function startSecureClientPort(
     { level: 'warn', format: 'json' },
     { node: 'n1', target: { write: (line) => lines.push(line) } },
   );
-  const certificates = new Certificates({ env, log }, { files: credentials.files, reloadMs: 3_600_000 });
+  const certificates = new Certificates(
+    { env, log },
+    { files: credentials.files, reloadMs: 3_600_000, problemOf: () => undefined, hasPeers: () => false },
+  );
   const rejected: string[] = [];
   const gate = new Gate(
     { env, log, certificates, refused: (reason) => rejected.push(reason) },

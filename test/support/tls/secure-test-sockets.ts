@@ -37,7 +37,10 @@ export async function secureTestSockets({
   credentials.write(own ?? (await trusted.issue('node', 'n1')), trusted.certificate);
   const env = systemEnv();
   const log = silentLogger();
-  const certificates = new Certificates({ env, log }, { files: credentials.files, reloadMs: 3_600_000 });
+  const certificates = new Certificates(
+    { env, log },
+    { files: credentials.files, reloadMs: 3_600_000, problemOf: () => undefined, hasPeers: () => false },
+  );
   const names = { template, cluster };
   const gate = new Gate(
     { env, log, certificates, refused: () => {} },
