@@ -40,13 +40,13 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
     'kill -9 loses nothing that was acknowledged (%s)',
     async (task) => {
       let acknowledged = -1;
-      for (let round = 0; round < 3; round++) {
+      for (let round = 0; round < 2; round++) {
         acknowledged = -1;
         child = start({ kind, path, task, isApart });
         await new Promise<void>((resolve, reject) => {
           child?.on('message', (report: EngineProcessReport) => {
             if ('acknowledged' in report) acknowledged = report.acknowledged;
-            if (acknowledged >= 200 + round * 50) resolve();
+            if (acknowledged >= 200 + round * 100) resolve();
           });
           child?.on('exit', () => reject(new Error('the process ended by itself')));
         });

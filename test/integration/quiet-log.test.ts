@@ -1,7 +1,7 @@
 /** What an operator does on purpose is no reason for a warning. What happens unasked is one. */
 
 import { expect, test } from 'vitest';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 function warnings(node: RealNode): readonly string[] {
   const lines = node.log.split('\n').filter((line) => line !== '');
@@ -9,7 +9,7 @@ function warnings(node: RealNode): readonly string[] {
 }
 
 test('a first start, one node after the other, and a planned restart log no warnings, and a crash does', async () => {
-  await using cluster = await RealCluster.plan();
+  await using cluster = await RealCluster.plan({ flags: quickFlags });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
   for (const node of cluster.nodes) {
     node.start();

@@ -65,11 +65,23 @@ test('a volume put back to a snapshot is found out by the peers, and serves as a
   expect(result.counts.restarts).toBe(2);
 });
 
+const faultySeeds = [100, 101, 102] as const;
+let faultyRuns: Promise<readonly SeedResult[]> | undefined;
+
+/** Runs the seeds with their faults, once for all tests. */
+function runFaultySeeds(): Promise<readonly SeedResult[]> {
+  faultyRuns ??= (async () => {
+    const results: SeedResult[] = [];
+    for (const seed of faultySeeds) results.push(await runSeed(planOf(seed, 'mixed')));
+    return results;
+  })();
+  return faultyRuns;
+}
+
 test('a seed gives the same run alone and after another, and its trace changes nothing', async () => {
-  const first = await runSeed(planOf(7));
-  await runSeed(planOf(8));
+  const first = (await runFaultySeeds())[0] as SeedResult;
   let entries = 0;
-  const again = await runSeed(planOf(7), {
+  const again = await runSeed(planOf(faultySeeds[0], 'mixed'), {
     trace: {
       add: () => {
         entries++;
@@ -83,8 +95,7 @@ test('a seed gives the same run alone and after another, and its trace changes n
 });
 
 test('faults bite: of some seeds, writes are acknowledged, refused and unknown, and nodes start again', async () => {
-  const results: SeedResult[] = [];
-  for (let seed = 100; seed < 103; seed++) results.push(await runSeed(planOf(seed, 'mixed')));
+  const results = await runFaultySeeds();
   const sum = (pick: (result: SeedResult) => number): number =>
     results.reduce((total, result) => total + pick(result), 0);
   expect(sum(({ counts }) => counts.acknowledged)).toBeGreaterThan(300);

@@ -34,7 +34,7 @@ async function compile(): Promise<void> {
     platform: 'node',
     external: nativePackages,
     write: false,
-    output: { format: 'esm', chunkFileNames: '[name].js' },
+    output: { format: 'esm', chunkFileNames: '[name].js', comments: false },
   });
   for (const file of output)
     install(join('dist', file.fileName), file.type === 'chunk' ? file.code : file.source);

@@ -29,7 +29,7 @@ export const quickFlags: readonly string[] = [
   '--set',
   'cluster.partitions=64',
   '--set',
-  'peers.reconnect_ms_max=200',
+  'peers.reconnect_ms_max=500',
 ];
 
 export interface RealClusterOptions {
