@@ -10,6 +10,7 @@ type AddCommands = (program: Command, context: DevContext) => void;
 const scans = async (): Promise<AddCommands> => (await import('./commands/scan.ts')).addScanCommands;
 const replicas = async (): Promise<AddCommands> =>
   (await import('./commands/replicas.ts')).addReplicaCommands;
+const buckets = async (): Promise<AddCommands> => (await import('./commands/bucket.ts')).addBucketCommands;
 const writes = async (): Promise<AddCommands> => (await import('./commands/write.ts')).addWriteCommands;
 
 /**
@@ -25,8 +26,8 @@ const commands = {
   status: async () => (await import('./commands/status.ts')).addStatusCommand,
   top: async () => (await import('./commands/top.ts')).addTopCommand,
   cluster: async () => (await import('./commands/cluster.ts')).addClusterCommand,
-  buckets: async () => (await import('./commands/buckets.ts')).addBucketsCommand,
-  bucket: async () => (await import('./commands/bucket.ts')).addBucketCommand,
+  buckets,
+  bucket: buckets,
   put: writes,
   delete: writes,
   touch: writes,

@@ -1,11 +1,11 @@
-/** How every client command ends: an exit code, and a failure told in the form that was asked for. */
+/** What all client commands share: a client, text or JSON output, Ctrl-C, the exit code, and the report of a failure. */
 
+import type { WriteOptions } from '../gen/kindred/v1/types.ts';
 import type { ClusterClient } from './client/client.ts';
 import { CallFailure } from './client/failure.ts';
-import { type ConnectionFlags, openClient } from './client/request-options.ts';
+import { type ConnectionFlags, openClient, requestIdText } from './client/request-options.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
-import type { FailedCommand } from './output/failure-text.ts';
-import type { RepeatedFlags } from './output/suggested-command.ts';
+import { ProgressLine } from './output/progress-line.ts';
 import { type Terminal, UsageError } from './output/terminal.ts';
 
 /** What the commands of one run share: where to print, and the exit code they end with. */
@@ -15,69 +15,121 @@ export interface CommandContext {
   exit(code: number): void;
 }
 
-/** What a command is about, as far as its failure needs to know. */
-interface CommandSubject {
-  /** KEY, as it was typed. */
-  readonly key?: string;
-  /** The id of the write, once it was sent. */
-  readonly requestId?: () => string | undefined;
-  /** What to do when nobody knows whether the command has changed anything. Default: the advice for writes. */
-  readonly whenUnknown?: string;
-  /** What the command has done so far, as it would answer with `json`. `undefined`: nothing. */
-  readonly soFar?: () => object | undefined;
+/** One run of a client command. The command sets the optional fields as it proceeds, for the report of a failure. */
+export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
+  readonly client: ClusterClient;
+  readonly flags: Flags;
+  readonly terminal: Terminal;
+  /** Cleared before a result, a note or a failure is printed. */
+  readonly progress: ProgressLine;
+  /** The KEY argument, as it was typed. */
+  key?: string;
+  /** Set by {@link beginWrite}. */
+  requestId?: string;
+  /** What to do if the outcome is unknown. Default: the advice for a write to a key. */
+  whenUnknown?: string;
+  /** Returns the JSON result so far, or undefined if the command hasn't changed anything yet. */
+  soFar?: () => object | undefined;
+  #onInterrupt = (): void => {};
+
+  constructor(client: ClusterClient, flags: Flags, terminal: Terminal) {
+    this.client = client;
+    this.flags = flags;
+    this.terminal = terminal;
+    this.progress = new ProgressLine(terminal, flags.json);
+  }
+
+  /** Prints the result as one line of JSON with `--json`. Otherwise prints `text`, or calls it if it is a function that prints. */
+  print(json: object, text: string | (() => void)): void {
+    this.progress.clear();
+    if (this.flags.json === true) this.terminal.out(`${JSON.stringify(json)}\n`);
+    else if (typeof text === 'string') this.terminal.out(text);
+    else text();
+  }
+
+  /** Prints a line for people on standard error, except with `--json`. */
+  note(text: string): void {
+    this.progress.clear();
+    if (this.flags.json !== true) this.terminal.err(`${text}\n`);
+  }
+
+  /** Makes the first Ctrl-C abort the returned signal. A second one ends the process as usual. */
+  catchInterrupt(): AbortSignal {
+    const controller = new AbortController();
+    this.#handleInterrupt(() => controller.abort());
+    return controller.signal;
+  }
+
+  /** Makes Ctrl-C print `text` before it ends the process. */
+  explainInterrupt(text: string): void {
+    this.#handleInterrupt(() => {
+      this.terminal.err(text);
+      // The listener has been removed, so the signal has its default effect.
+      process.kill(process.pid, 'SIGINT');
+    });
+  }
+
+  /** Call this just before a write is sent, so that a failure or Ctrl-C tells the user how to retry it. */
+  beginWrite(options: WriteOptions): void {
+    this.requestId = requestIdText(options);
+    this.explainInterrupt(interruptedText(this.requestId));
+  }
+
+  close(): void {
+    process.off('SIGINT', this.#onInterrupt);
+    this.progress.clear();
+    this.client.close();
+  }
+
+  #handleInterrupt(listener: () => void): void {
+    process.off('SIGINT', this.#onInterrupt).once('SIGINT', listener);
+    this.#onInterrupt = listener;
+  }
 }
 
 /**
- * Runs `command` with a client for the endpoints that the flags name, and sets the exit code it returns. Failed calls and wrong
- * arguments are told in words, or as JSON with `json`. Any other error is a defect of this program and is thrown.
+ * Turns `command` into a commander action. The command receives the positional arguments, and returns its exit code or nothing for
+ * success. CallFailure and UsageError are reported as text or JSON. Any other error is a bug and is thrown.
  */
-export async function runClientCommand(
+export function clientAction<Flags extends ConnectionFlags, Args extends unknown[]>(
   context: CommandContext,
-  flags: RepeatedFlags & ConnectionFlags,
-  command: (client: ClusterClient) => Promise<{ readonly exit: number }>,
-  { key, requestId, whenUnknown, soFar }: CommandSubject = {},
-): Promise<void> {
-  let client: ClusterClient | undefined;
-  const onInterrupt = (): void => {
-    const id = requestId?.();
-    if (id !== undefined) context.terminal.err(interruptedText(id));
-    // The listener is gone by now, so this ends the process as if there had been none.
-    process.kill(process.pid, 'SIGINT');
+  command: (run: CommandRun<Flags>, ...args: Args) => Promise<number | undefined> | Promise<void>,
+): (...params: unknown[]) => Promise<void> {
+  const { terminal } = context;
+  return async (...params) => {
+    // Commander passes the options and the command after the arguments.
+    const flags = params.at(-2) as Flags;
+    let run: CommandRun<Flags> | undefined;
+    try {
+      run = new CommandRun(await openClient(flags, terminal), flags, terminal);
+      context.exit((await command(run, ...(params.slice(0, -2) as Args))) ?? CLIENT_EXIT.ok);
+    } catch (error) {
+      run?.progress.clear();
+      context.exit(await reportFailure(error, terminal, flags, run));
+    } finally {
+      run?.close();
+    }
   };
-  // Commands that write nothing have listeners of their own, or need none.
-  if (requestId !== undefined) process.once('SIGINT', onInterrupt);
-  try {
-    client = await openClient(flags, context.terminal);
-    context.exit((await command(client)).exit);
-  } catch (error) {
-    const failed = { flags, key, requestId: requestId?.(), whenUnknown };
-    context.exit(await tell(error as Error, context.terminal, flags.json === true, failed, soFar?.()));
-  } finally {
-    process.off('SIGINT', onInterrupt);
-    client?.close();
-  }
 }
 
-async function tell(
-  error: Error,
+async function reportFailure(
+  error: unknown,
   terminal: Terminal,
-  json: boolean,
-  failed: FailedCommand,
-  soFar: object | undefined,
+  flags: ConnectionFlags,
+  run: CommandRun | undefined,
 ): Promise<number> {
+  const { key, requestId, whenUnknown } = run ?? {};
+  const soFar = run?.soFar?.();
   if (error instanceof CallFailure) {
     // Loaded on demand, so that a successful command starts faster.
     const { failureJson, failureText } = await import('./output/failure-text.ts');
-    const { requestId } = failed;
-    if (json) {
-      terminal.out(
-        `${JSON.stringify({ ...soFar, ...failureJson(error), ...(requestId !== undefined && { requestId }) })}\n`,
-      );
-    } else terminal.err(failureText(error, failed));
+    if (flags.json === true)
+      terminal.out(`${JSON.stringify({ ...soFar, ...failureJson(error), requestId })}\n`);
+    else terminal.err(failureText(error, { flags, key, requestId, whenUnknown }));
     return error.exitCode;
   }
   if (!(error instanceof UsageError)) throw error;
-  if (json) terminal.out(usageJson(error.message, soFar));
+  if (flags.json === true) terminal.out(usageJson(error.message, soFar));
   else terminal.err(`error: ${error.message}\n`);
   return soFar === undefined ? CLIENT_EXIT.usage : CLIENT_EXIT.failed;
 }

@@ -56,7 +56,7 @@ test('it has compiled code only, and leaves nothing in the checkout', () => {
 
 test('npm compiles a checkout that it installs from git, and leaves one that somebody works in', async () => {
   const checkout = join(folder, 'checkout');
-  for (const name of ['src', 'tools', 'package.json', 'tsconfig.json']) {
+  for (const name of ['src', 'clients/typescript/src', 'tools', 'package.json', 'tsconfig.json']) {
     cpSync(join(root, name), join(checkout, name), { recursive: true });
   }
   symlinkSync(join(root, 'node_modules'), join(checkout, 'node_modules'));

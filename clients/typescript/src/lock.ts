@@ -1,17 +1,10 @@
-/**
- * Locks: a key that whoever holds the lock has put, and keeps alive. It expires when its holder is gone.
- *
- * No clock of another machine counts: the holder stops working `ttlMs` after it sent the last touch that succeeded, and the
- * key expires later than that, because the servers count from when that touch came.
- */
+/** Locks: a key that its holder has put and keeps alive, and that expires when the holder is gone. See `lease.ts` for the protocol. */
 
 import { hostname } from 'node:os';
-import { backoffMs } from './backoff.ts';
 import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
-import type { Context } from './context.ts';
 import { ArgumentRefused, KindredError, ownDetail } from './error.ts';
-import { pause } from './waiting.ts';
+import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
 
 /** How to take a lock. */
 export interface LockOptions {
@@ -29,19 +22,6 @@ export interface LockOptions {
 export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete'>;
 
 const TTL_MS_DEFAULT = 10_000;
-/** A touch is sent after this part of the time that the lock still has, so that two may fail. */
-const TOUCH_AFTER = 0.3;
-const neverAborted = new AbortController().signal;
-
-interface Holding {
-  readonly client: LockClient;
-  readonly bucket: string;
-  readonly name: string;
-  readonly ttlMs: number;
-  /** The longest time for one operation. */
-  readonly timeoutMs: number;
-  readonly context: Context;
-}
 
 /**
  * A lock that is held until it is released or lost. Give the `token` to whatever the lock protects, and let that refuse any token
@@ -51,19 +31,18 @@ export class Lock {
   readonly name: string;
   /** Greater than that of every earlier holder. */
   readonly token: number;
-  readonly #holding: Holding;
+  readonly #key: LockKey;
+  readonly #lease: Lease;
   readonly #ended = new AbortController();
-  /** By the clock of `performance.now()`. */
-  #heldUntilMs: number;
   #released: Promise<void> | undefined;
 
   /** Use `Client.lock`. */
-  constructor(holding: Holding, token: number, sentMs: number) {
-    this.name = holding.name;
-    this.token = token;
-    this.#holding = holding;
-    this.#heldUntilMs = sentMs + holding.ttlMs;
-    void this.#keep(sentMs);
+  constructor(key: LockKey, lease: Lease) {
+    this.name = key.name;
+    this.token = key.lastPut.revision;
+    this.#key = key;
+    this.#lease = lease;
+    void lease.keep(this.signal).then(() => this.#ended.abort(new Error(`the lock "${key.name}" is lost`)));
   }
 
   /** Aborted when the lock is lost or released: give it to the work that needs the lock. */
@@ -73,55 +52,18 @@ export class Lock {
 
   /** Whether nobody else can hold the lock at this moment. */
   get isHeld(): boolean {
-    return !this.signal.aborted && performance.now() < this.#heldUntilMs;
+    return !this.signal.aborted && performance.now() < this.#lease.expiresAtMs;
   }
 
   /** Lets others have the lock. Harmless if it was lost. If it fails, the lock frees itself after `ttlMs`. */
   release(): Promise<void> {
-    this.#released ??= this.#release();
+    this.#ended.abort();
+    this.#released ??= this.#key.release();
     return this.#released;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
-  }
-
-  async #release(): Promise<void> {
-    this.#ended.abort();
-    const { client, bucket, name, context, timeoutMs } = this.#holding;
-    try {
-      await client.delete(bucket, name, { ...exact, context, timeoutMs });
-    } catch (error) {
-      if (!isOver(error)) throw error;
-    }
-  }
-
-  /** Touches the key in time, again and again, until the lock is released or lost. */
-  async #keep(acquiredMs: number): Promise<void> {
-    const { ttlMs } = this.#holding;
-    const intervalMs = ttlMs * TOUCH_AFTER;
-    let nextMs = acquiredMs + intervalMs;
-    for (;;) {
-      await pause(Math.min(nextMs, this.#heldUntilMs) - performance.now(), this.signal);
-      if (this.signal.aborted) return;
-      const sentMs = performance.now();
-      const leftMs = this.#heldUntilMs - sentMs;
-      const touched = leftMs > 0 ? await this.#touch(Math.min(intervalMs, leftMs)) : 'refused';
-      if (touched === 'refused') this.#ended.abort(new Error(`the lock "${this.name}" is lost`));
-      if (touched === 'done') this.#heldUntilMs = sentMs + ttlMs;
-      nextMs = touched === 'done' ? sentMs + intervalMs : performance.now() + intervalMs / 10;
-    }
-  }
-
-  async #touch(timeoutMs: number): Promise<'done' | 'refused' | 'failed'> {
-    const { client, bucket, name, ttlMs, context } = this.#holding;
-    try {
-      const options = { ...exact, ttlMs, context, timeoutMs, signal: this.signal };
-      return (await client.touch(bucket, name, options)).applied ? 'done' : 'refused';
-    } catch (error) {
-      // No attempt: the client was closed, and can touch nothing any more.
-      return isOver(error) || (error as KindredError).attempts === 0 ? 'refused' : 'failed';
-    }
   }
 }
 
@@ -136,62 +78,94 @@ export async function acquireLock(
   const { ttlMs = TTL_MS_DEFAULT, waitMs = Number.POSITIVE_INFINITY, signal } = options;
   const { holder = `${hostname()} ${process.pid}` } = options;
   if (!(ttlMs > 0)) throw new ArgumentRefused('ttl', 'must be more than zero').toError(true);
-  // An answer that comes when the lock has expired is of no use.
-  const call = { timeoutMs: Math.min(timeoutMs, ttlMs), signal };
-  const waitUntilMs = performance.now() + waitMs;
-  const holding = { client, bucket, name, ttlMs, timeoutMs: call.timeoutMs };
-  /** The failure of a put that may have acquired the lock. Retrying with its request ID finds out. */
-  let unresolved: KindredError | undefined;
+  // A response that arrives after the lock has expired is useless.
+  const call = { ttlMs, timeoutMs: Math.min(timeoutMs, ttlMs), signal };
+  const key = new LockKey(client, { bucket, name, holder }, call);
+  const result = await acquireLease(key, { ttlMs, waitMs, signal });
+  if (result instanceof Lease) return new Lock(key, result);
+  if (result.failure === undefined) throw heldByOther(name, key.lastPut, result.tries);
+  throw (result.isUncertain ? key.uncertainPut : undefined) ?? result.failure;
+}
 
-  async function tryOnce(): Promise<Lock | CompareResult> {
-    let sentMs = performance.now();
-    const put = { ...call, ttlMs, returnCurrent: true, requestId: unresolved?.requestId };
-    const taken = await client.putIfAbsent(bucket, name, holder, put).catch((error: KindredError) => {
-      if (error.reason === 'REQUEST_FORGOTTEN') unresolved = undefined;
-      else if (error.outcome === 'UNKNOWN') unresolved = error;
+interface LockCall {
+  readonly ttlMs: number;
+  /** The longest time for one operation. */
+  readonly timeoutMs: number;
+  /** Applies only while the lock is being acquired. */
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Sends the requests of a lease through a client. */
+class LockKey implements LeaseKey<KindredError> {
+  readonly name: string;
+  /** The result of the last put that had a response. */
+  lastPut!: CompareResult;
+  /** The failure of a put that may have been applied. It holds the request ID for the retry. */
+  uncertainPut: KindredError | undefined;
+  readonly #client: LockClient;
+  readonly #bucket: string;
+  readonly #holder: string;
+  readonly #call: LockCall;
+
+  constructor(
+    client: LockClient,
+    lock: Readonly<Record<'bucket' | 'name' | 'holder', string>>,
+    call: LockCall,
+  ) {
+    this.name = lock.name;
+    this.#client = client;
+    this.#bucket = lock.bucket;
+    this.#holder = lock.holder;
+    this.#call = call;
+  }
+
+  async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {
+    if (!isRetry) this.uncertainPut = undefined;
+    const options = { ...this.#call, returnCurrent: true, requestId: this.uncertainPut?.requestId };
+    try {
+      this.lastPut = await this.#client.putIfAbsent(this.#bucket, this.name, this.#holder, options);
+    } catch (error) {
+      if (error instanceof KindredError && this.isUncertain(error)) this.uncertainPut = error;
       throw error;
-    });
-    let isHeld = taken.applied;
-    if (taken.applied && (taken.report.replayed || unresolved !== undefined)) {
-      // The lease may have started with an earlier put, and may have ended since.
-      sentMs = performance.now();
-      isHeld = await isStillHeld(
-        client.touch(bucket, name, { ...exact, ...call, ttlMs, context: taken.context }),
-      );
     }
-    unresolved = undefined;
-    return isHeld ? new Lock({ ...holding, context: taken.context }, taken.revision, sentMs) : taken;
+    if (!this.lastPut.applied) return 'held';
+    return this.lastPut.report.replayed ? 'replayed' : 'applied';
   }
 
-  for (let tries = 1; ; tries++) {
-    const result = await tryOnce().catch((error: unknown) => {
-      if (error instanceof KindredError && isWorthWaiting(error, tries === 1)) return error;
-      throw error;
-    });
-    if (result instanceof Lock) return result;
-    const leftMs = waitUntilMs - performance.now();
-    if (leftMs <= 0)
-      throw result instanceof KindredError ? (unresolved ?? result) : heldByOther(name, result, tries);
-    await pause(Math.min(leftMs, backoffMs(tries, Math.random())), signal ?? neverAborted);
+  async touch(renewal?: Pick<LockCall, 'timeoutMs' | 'signal'>): Promise<HolderWrite> {
+    const options = { ...exact, ...this.#call, ...renewal, context: this.lastPut.context };
+    try {
+      return (await this.#client.touch(this.#bucket, this.name, options)).applied ? 'done' : 'refused';
+    } catch (error) {
+      if (isOver(error)) return 'refused';
+      if (renewal === undefined) throw error;
+      // Without an attempt, the client is closed and can never renew the lock.
+      return (error as KindredError).attempts === 0 ? 'refused' : 'failed';
+    }
   }
-}
 
-/** Whether a node restart, a leader change or an overload can cause this failure. */
-function isWorthWaiting({ code, reason, detail, outcome }: KindredError, isFirstTry: boolean): boolean {
-  const isUnavailable = code === 'UNAVAILABLE' || code === 'DEADLINE_EXCEEDED';
-  if (detail !== undefined)
-    return isUnavailable || code === 'ABORTED' || reason === 'NODE_OVERLOADED' || reason === 'DISK_FULL';
-  // If the first try reaches no node, the address or the TLS settings are probably wrong.
-  if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
-  return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
-}
+  async release(): Promise<void> {
+    const options = { ...exact, context: this.lastPut.context, timeoutMs: this.#call.timeoutMs };
+    try {
+      await this.#client.delete(this.#bucket, this.name, options);
+    } catch (error) {
+      if (!isOver(error)) throw error;
+    }
+  }
 
-async function isStillHeld(touch: Promise<{ readonly applied: boolean }>): Promise<boolean> {
-  try {
-    return (await touch).applied;
-  } catch (error) {
-    if (isOver(error)) return false;
-    throw error;
+  isUncertain(failure: KindredError): boolean {
+    return failure.outcome === 'UNKNOWN';
+  }
+
+  isTransient(error: unknown, isFirstTry: boolean): error is KindredError {
+    if (!(error instanceof KindredError)) return false;
+    const { code, reason, detail, outcome } = error;
+    const isUnavailable = code === 'UNAVAILABLE' || code === 'DEADLINE_EXCEEDED';
+    if (detail !== undefined)
+      return isUnavailable || code === 'ABORTED' || reason === 'NODE_OVERLOADED' || reason === 'DISK_FULL';
+    // If the first try reaches no node, the address or the TLS settings are probably wrong.
+    if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
+    return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
   }
 }
 

@@ -1,7 +1,6 @@
 /** A stream of the server that goes on where it broke off, through another node if there is one. */
 
 import type { Attempts, StubCall } from './attempts.ts';
-import { backoffMs } from './backoff.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import {
   alreadyClosed,
@@ -19,8 +18,9 @@ import {
   timedOut,
 } from './failure.ts';
 import type { CallOptions } from './options.ts';
+import { reconnecting } from './reconnect.ts';
 import type { Requests } from './requests.ts';
-import { pause, startTimer } from './waiting.ts';
+import { startTimer } from './waiting.ts';
 
 /** What a stream needs of its client. */
 export interface StreamCalls {
@@ -52,48 +52,39 @@ export async function* resumedStream<Message>(
     endpoints.closing,
     ...(options.signal ? [options.signal] : []),
   ]);
-  let failures = 0;
-  let giveUpMs = performance.now() + timeoutMs;
   let last: Endpoint | undefined;
-  try {
-    for (;;) {
-      let failure: Failure;
-      let hasDelivered = false;
-      const endpoint = await connected(endpoints, signal, giveUpMs - performance.now(), last);
-      if (signal.aborted) failure = stopped(endpoints, signal, notSent);
-      else if (endpoint === 'given-up') failure = timedOut(timeoutMs, notSent);
-      else if (endpoint === 'unreachable') failure = noConnection(await endpoints.problems());
-      else {
-        last = endpoint;
-        let call: StubCall | undefined;
-        try {
-          call = attempts.call(signal);
-          for await (const message of open(endpoint, call)) {
-            failures = 0;
-            hasDelivered = true;
-            yield message;
-          }
-          failure = streamEnded(endpoint.address);
-        } catch (error) {
-          failure = signal.aborted
-            ? stopped(endpoints, signal, { isSent: true, endpoint: endpoint.address })
-            : failureOfCall(error, call?.trailer, endpoint.address);
-        }
+  let hasDelivered = false;
+
+  async function* callOnce(connectMs: number): AsyncGenerator<Message, Failure, undefined> {
+    hasDelivered = false;
+    const endpoint = await connected(endpoints, signal, connectMs, last);
+    if (signal.aborted) return stopped(endpoints, signal, notSent);
+    if (endpoint === 'given-up') return timedOut(timeoutMs, notSent);
+    if (endpoint === 'unreachable') return noConnection(await endpoints.problems());
+    last = endpoint;
+    let call: StubCall | undefined;
+    try {
+      call = attempts.call(signal);
+      for await (const message of open(endpoint, call)) {
+        hasDelivered = true;
+        yield message;
       }
-      if (failures === 0) giveUpMs = performance.now() + timeoutMs;
-      failures += 1;
-      const waitMs = backoffMs(failures, Math.random(), retryAfterMs(failure));
-      const mayReopen = isRetryable(failure) || isExpiredStream(failure, hasDelivered);
-      if (!mayReopen || performance.now() + waitMs >= giveUpMs) {
-        throw errorOf(failure, {
-          isWrite: false,
-          requestId: undefined,
-          attempts: failures,
-          isUncertain: false,
-        });
-      }
-      await pause(waitMs, signal);
+      return streamEnded(endpoint.address);
+    } catch (error) {
+      return signal.aborted
+        ? stopped(endpoints, signal, { isSent: true, endpoint: endpoint.address })
+        : failureOfCall(error, call?.trailer, endpoint.address);
     }
+  }
+
+  const stream = {
+    open: callOnce,
+    retryAfterMs: (failure: Failure) =>
+      isRetryable(failure) || isExpiredStream(failure, hasDelivered) ? retryAfterMs(failure) : undefined,
+  };
+  try {
+    const { failure, failures } = yield* reconnecting(stream, timeoutMs, signal);
+    throw errorOf(failure, { isWrite: false, requestId: undefined, attempts: failures, isUncertain: false });
   } finally {
     left.abort();
   }

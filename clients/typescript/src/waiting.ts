@@ -26,19 +26,19 @@ export function startTimer(then: () => void, milliseconds: number): NodeJS.Timeo
   return setTimeout(then, Math.max(0, Math.min(milliseconds, TIMER_MS_MAX)));
 }
 
-/** Resolves when `promise` does, when `signal` is aborted or when the time is over, whichever is first. */
-export async function resolvedOrAborted(
-  promise: Promise<unknown>,
+/** Resolves with the result of `promise`, or with undefined if `signal` is aborted or the time is over first. */
+export async function resolvedOrAborted<Result>(
+  promise: Promise<Result>,
   signal: AbortSignal,
   withinMs: number = Number.POSITIVE_INFINITY,
-): Promise<void> {
-  if (signal.aborted) return;
-  const ended = deferred();
-  const end = (): void => ended.resolve();
+): Promise<Result | undefined> {
+  if (signal.aborted) return undefined;
+  const ended = deferred<undefined>();
+  const end = (): void => ended.resolve(undefined);
   signal.addEventListener('abort', end, { once: true });
   const timer = startTimer(end, withinMs);
   try {
-    await Promise.race([promise, ended.promise]);
+    return await Promise.race([promise, ended.promise]);
   } finally {
     clearTimeout(timer);
     signal.removeEventListener('abort', end);

@@ -6,50 +6,45 @@
 import { isIPv6 } from 'node:net';
 import { hostProblem } from '../../config/host.ts';
 import { UsageError } from '../output/terminal.ts';
+import type { StreamOptions } from './call-response.ts';
 import { CallFailure, callFailure } from './failure.ts';
-import { CallError, NodeConnection } from './node-connection.ts';
-import type { StreamEnds } from './response-stream.ts';
-import type { ClientTls } from './secure-socket.ts';
+import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
 
-/** A method that takes one message and answers one, as `src/gen` defines it. */
-interface UnaryMethod {
+/** A method as `src/gen` defines it. */
+interface Method {
   readonly name: string;
   // biome-ignore lint/suspicious/noExplicitAny: the request of any method
   readonly requestType: { encode(request: any): { finish(): Uint8Array } };
-  readonly requestStream: false;
+  readonly requestStream: boolean;
   readonly responseType: { decode(response: Uint8Array): unknown };
-  readonly responseStream: false;
 }
 
-/** A method that takes one message and answers with a stream. */
-interface StreamMethod extends Omit<UnaryMethod, 'responseStream'> {
-  readonly responseStream: true;
+/** Callers pass a service's definition, so that a command loads only the services that it calls. */
+interface Service<Methods> {
+  readonly fullName: string;
+  readonly methods: Methods;
 }
 
-type RequestOf<Method> = Method extends UnaryMethod | StreamMethod
-  ? Parameters<Method['requestType']['encode']>[0]
-  : never;
-type ResponseOf<Method> = Method extends UnaryMethod | StreamMethod
-  ? ReturnType<Method['responseType']['decode']>
-  : never;
+type RequestOf<Of> = Of extends Method ? Parameters<Of['requestType']['encode']>[0] : never;
+type ResponseOf<Of> = Of extends Method ? ReturnType<Of['responseType']['decode']> : never;
+
+type UnaryCall = <Methods, Name extends keyof Methods>(
+  service: Service<Methods>,
+  method: Name,
+  request: RequestOf<Methods[Name]>,
+) => Promise<ResponseOf<Methods[Name]>>;
 
 /** One node, for the calls of one attempt. */
 export interface Node {
   readonly endpoint: string;
-  /** Calls a unary method. The service is named by its definition, so that a command loads only those that it calls. */
-  call<Methods, Name extends keyof Methods>(
-    service: { readonly fullName: string; readonly methods: Methods },
-    method: Name,
-    request: RequestOf<Methods[Name]>,
-  ): Promise<ResponseOf<Methods[Name]>>;
-  /** Calls a method that answers with a stream. */
-  stream<Methods, Name extends keyof Methods>(
-    service: { readonly fullName: string; readonly methods: Methods },
-    method: Name,
-    request: RequestOf<Methods[Name]>,
-    ends: StreamEnds,
-  ): AsyncIterable<ResponseOf<Methods[Name]>>;
+  readonly call: UnaryCall;
+}
+
+interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
+  readonly token?: string | TokenSource | undefined;
+  /** Finds the entry of the clusters file that has certificates for an endpoint. */
+  readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
 }
 
 /** Where clients find a node when nothing else is said. */
@@ -89,52 +84,50 @@ function endpointProblem(endpoint: string): string | undefined {
 /** Calls through the first endpoint that works. Close it when done. */
 export class ClusterClient {
   readonly endpoints: readonly string[];
-  /** `undefined`: plain text. */
-  readonly tls: ClientTls | undefined;
-  /** Pass this to another client, so that it also follows a rotated token file. */
-  readonly tokenSource: TokenSource | undefined;
-  private readonly secureClusterAt: ((endpoint: string) => Promise<string | undefined>) | undefined;
-  private readonly timeoutMs: number;
-  private readonly connections = new Map<string, NodeConnection>();
+  readonly #options: ClientOptions & ConnectionOptions;
+  readonly #connections = new Map<string, NodeConnection>();
 
-  constructor(
-    endpoints: readonly string[],
-    options: {
-      readonly timeoutMs: number;
-      readonly tls?: ClientTls | undefined;
-      readonly token?: string | TokenSource | undefined;
-      readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
-    },
-  ) {
-    this.endpoints = endpoints;
-    this.tls = options.tls;
+  constructor(endpoints: readonly string[], options: ClientOptions) {
     const { token } = options;
-    this.tokenSource = typeof token === 'string' ? () => token : token;
-    this.secureClusterAt = options.secureClusterAt;
-    this.timeoutMs = options.timeoutMs;
+    this.endpoints = endpoints;
+    this.#options = { ...options, token: typeof token === 'string' ? () => token : token };
   }
 
   /** The token to send now. It changes when its file is rotated. */
   get token(): string | undefined {
-    return this.tokenSource?.();
+    return this.#options.token?.();
   }
+
+  /** A client with the same endpoints and credentials, but with connections and timeouts of its own. */
+  withTimeouts(timeouts: Pick<ConnectionOptions, 'timeoutMs' | 'keepaliveMs'>): ClusterClient {
+    const { tls, token } = this.#options;
+    return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
+  }
+
+  /** A {@link read} that consists of one call. */
+  readonly query: UnaryCall = (service, method, request) =>
+    this.read((node) => node.call(service, method, request));
+
+  /** A {@link write} that sends the same request to each endpoint that it tries. */
+  readonly mutate: UnaryCall = (service, method, request) =>
+    this.write((node) => node.call(service, method, request));
 
   /**
    * The answer of `ask`, through one endpoint after the other while none can be reached. Throws CallFailure; when an
    * earlier attempt of a write may have happened, its outcome is unknown whatever the later ones said.
    */
   async read<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
-    return this.attempt(false, ask);
+    return this.#attempt(false, ask);
   }
 
   /** As {@link read}, for a write that carries a request id. `isAgain`: another node was sent it before. */
   async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
-    return this.attempt(true, ask);
+    return this.#attempt(true, ask);
   }
 
   /** As {@link write}, without a request id: when a node may have got it, no other one is asked. */
   async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
-    return this.attempt(true, ask, true);
+    return this.#attempt(true, ask, true);
   }
 
   /** The answer of `ask` through this endpoint and no other. Throws CallFailure. */
@@ -145,52 +138,80 @@ export class ClusterClient {
   ): Promise<Response> {
     const { token } = this;
     try {
-      return await ask(this.node(endpoint));
+      return await ask(this.#node(endpoint));
     } catch (error) {
-      if (!(error instanceof CallError)) throw error;
-      const cluster = error.message.includes('takes TLS only')
-        ? await this.secureClusterAt?.(endpoint)
-        : undefined;
-      if (cluster !== undefined)
-        error.message += `. To use the certificates of your clusters file, add --cluster ${cluster}`;
-      const failure = callFailure(error, { endpoint, writes });
-      failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.token !== token;
-      throw failure;
+      throw await this.#failureOf(error, { endpoint, writes }, token);
     }
   }
 
+  /** Calls a streaming method on one endpoint. A method that takes a stream of requests counts as a write. Throws CallFailure. */
+  async *stream<Methods, Name extends keyof Methods>(
+    endpoint: string,
+    service: Service<Methods>,
+    method: Name,
+    requests: Iterable<RequestOf<Methods[Name]>> | AsyncIterable<RequestOf<Methods[Name]>>,
+    options: StreamOptions,
+  ): AsyncGenerator<ResponseOf<Methods[Name]>, void, undefined> {
+    const { name, requestType, requestStream, responseType } = service.methods[method] as Method;
+    async function* encoded(): AsyncGenerator<Uint8Array> {
+      for await (const request of requests) yield requestType.encode(request).finish();
+    }
+    const { token } = this;
+    try {
+      const responses = this.#connection(endpoint).stream(`/${service.fullName}/${name}`, encoded(), options);
+      for await (const response of responses) yield responseType.decode(response) as never;
+    } catch (error) {
+      throw await this.#failureOf(error, { endpoint, writes: requestStream }, token);
+    }
+  }
+
+  /** Waits until the endpoint is ready for a write, or until `stop` is aborted. Throws CallFailure. */
+  async connect(endpoint: string, stop: AbortSignal): Promise<void> {
+    await this.at(endpoint, true, () => this.#connection(endpoint).connect(stop));
+  }
+
+  /** Closes all connections. A later call connects again. */
   close(): void {
-    for (const connection of this.connections.values()) connection.close();
-    this.connections.clear();
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
   }
 
-  private node(endpoint: string): Node {
-    let connection = this.connections.get(endpoint);
-    if (connection === undefined) {
-      connection = new NodeConnection(endpoint, {
-        timeoutMs: this.timeoutMs,
-        tls: this.tls,
-        token: this.tokenSource,
-      });
-      this.connections.set(endpoint, connection);
-    }
+  #connection(endpoint: string): NodeConnection {
+    const connection = this.#connections.get(endpoint) ?? new NodeConnection(endpoint, this.#options);
+    this.#connections.set(endpoint, connection);
+    return connection;
+  }
+
+  #node(endpoint: string): Node {
+    const connection = this.#connection(endpoint);
     return {
       endpoint,
       call: async (service, method, request) => {
-        const { name, requestType, responseType } = service.methods[method] as UnaryMethod;
+        const { name, requestType, responseType } = service.methods[method] as Method;
         const bytes = requestType.encode(request).finish();
         return responseType.decode(await connection.call(`/${service.fullName}/${name}`, bytes)) as never;
-      },
-      stream: async function* (service, method, request, ends) {
-        const { name, requestType, responseType } = service.methods[method] as StreamMethod;
-        const bytes = requestType.encode(request).finish();
-        for await (const response of connection.stream(`/${service.fullName}/${name}`, bytes, ends))
-          yield responseType.decode(response) as never;
       },
     };
   }
 
-  private async attempt<Response>(
+  /** Converts a CallError to a CallFailure, and returns any other error unchanged. */
+  async #failureOf(
+    error: unknown,
+    call: Parameters<typeof callFailure>[1],
+    sentToken: string | undefined,
+  ): Promise<unknown> {
+    if (!(error instanceof CallError)) return error;
+    const cluster = error.message.includes('takes TLS only')
+      ? await this.#options.secureClusterAt?.(call.endpoint)
+      : undefined;
+    if (cluster !== undefined)
+      error.message += `. To use the certificates of your clusters file, add --cluster ${cluster}`;
+    const failure = callFailure(error, call);
+    failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.token !== sentToken;
+    return failure;
+  }
+
+  async #attempt<Response>(
     writes: boolean,
     ask: (node: Node, isAgain: boolean) => Promise<Response>,
     isOnce = false,

@@ -1,7 +1,13 @@
 /** For commands that call every node of a cluster: finds the nodes, and calls each. */
 
 import type { Command } from 'commander';
-import { type NodeState, nodeStateToJSON, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { Semaphore } from '../../env/async.ts';
+import {
+  type NodeState,
+  nodeStateToJSON,
+  type Topology,
+  TopologyServiceDefinition,
+} from '../../gen/kindred/v1/topology.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { CallFailure } from './failure.ts';
@@ -26,14 +32,17 @@ export function addNodeOption(command: Command): Command {
   return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
 }
 
+/** The topology as the first node that responds sees it. Throws CallFailure. */
+export async function clusterTopology(client: ClusterClient): Promise<Topology | undefined> {
+  return (await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology;
+}
+
 /** The nodes of the cluster, or those of them that `chosen` names. Throws CallFailure, or UsageError for a name that no node has. */
 export async function clusterNodes(
   client: ClusterClient,
   chosen: string | undefined,
 ): Promise<readonly ClusterNode[]> {
-  const { topology } = await client.read((node) =>
-    node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
-  );
+  const topology = await clusterTopology(client);
   const all = (topology?.nodes ?? []).map(({ id, address }) => ({ id, address }));
   if (chosen === undefined) return all;
   return [...new Set(chosen.split(',').map((id) => id.trim()))].map((id) => {
@@ -45,27 +54,29 @@ export async function clusterNodes(
 
 /** How the first node that answers sees each member: `up`, `suspect` or `failed`, by id. Throws CallFailure. */
 export async function livenessOfMembers(client: ClusterClient): Promise<ReadonlyMap<string, string>> {
-  const { topology } = await client.read((node) =>
-    node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
-  );
+  const topology = await clusterTopology(client);
   return new Map((topology?.nodes ?? []).map(({ id, state }) => [id, nodeStateText(state)]));
 }
 
 /** Calls each of the nodes, some at a time, and gives their answers in the same order. */
-export async function askNodes<Response>(
+export function askNodes<Response>(
   client: ClusterClient,
   nodes: readonly ClusterNode[],
   ask: (node: Node) => Promise<Response>,
 ): Promise<readonly NodeResponse<Response>[]> {
-  const responses: NodeResponse<Response>[] = [];
-  for (let from = 0; from < nodes.length; from += askedAtOnceMax) {
-    const some = nodes.slice(from, from + askedAtOnceMax);
-    responses.push(...(await Promise.all(some.map((node) => askNode(client, node, ask)))));
-  }
-  return responses;
+  const semaphore = new Semaphore(askedAtOnceMax);
+  return Promise.all(nodes.map((node) => semaphore.run(() => askNode(client, node, ask))));
 }
 
-async function askNode<Response>(
+/** One line for each node that didn't respond. */
+export function failureLines(responses: readonly NodeResponse<unknown>[]): string[] {
+  return responses.flatMap((one) =>
+    one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
+  );
+}
+
+/** Calls one node, and returns a failure instead of throwing it. */
+export async function askNode<Response>(
   client: ClusterClient,
   node: ClusterNode,
   ask: (node: Node) => Promise<Response>,

@@ -5,7 +5,7 @@ import { createPrivateKey } from 'node:crypto';
 import { rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { createChannel, createClient, createServer, ServerError, Status } from 'nice-grpc';
+import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import {
@@ -14,11 +14,9 @@ import {
 } from '../../../test/support/tls/secure-client-port.ts';
 import { TestAuthority, TestCredentials } from '../../../test/support/tls/test-authority.ts';
 import { chainCertificate, pemVariants } from '../../../test/support/tls/test-chain.ts';
-import { GetRequest, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import { WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
 import type { KeyPair } from '../../tls/issue-certificate.ts';
 import { mainPath } from '../main-path.ts';
-import { credentialsOf } from './grpc-credentials.ts';
 import { tokenSource } from './token-source.ts';
 
 const scratch = new TestCredentials();
@@ -79,13 +77,12 @@ test('a stream checks the certificate against the IP address', async () => {
   const own = await authority.issue('node', 'n1', { hosts: ['localhost'] });
   const other = await startSecureClientPort(authority, {}, {}, own);
   onTestFinished(() => other.stop());
-  const channel = createChannel(
-    other.address,
-    credentialsOf({ ca: authority.certificate, cert: undefined, key: undefined }),
-  );
-  onTestFinished(() => channel.close());
-  const call = createClient(KeyValueServiceDefinition, channel).get(GetRequest.create());
-  await expect(call).rejects.toThrow('is for localhost, and not for 127.0.0.1');
+  const result = await runCommandLine(other.address, [
+    ...benchPipeline,
+    '--ca',
+    file('ca', authority.certificate),
+  ]);
+  expect(result.err).toContain('is for localhost, and not for 127.0.0.1');
 });
 
 // SSL_CERT_FILE selects the trust store only on Linux, and Node reads it once per process.

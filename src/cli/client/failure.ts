@@ -8,8 +8,9 @@ import { ErrorDetail, errorReasonToJSON, type ItemStatus, WriteOutcome } from '.
 import { codeText } from '../../grpc-server/status-code.ts';
 import { connectionText } from '../../peer-link/connection-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import { durationMsOf } from '../output/duration-text.ts';
+import { RESPONSE_BYTES_MAX } from './call-response.ts';
 import type { CallError } from './node-connection.ts';
-import { RESPONSE_BYTES_MAX } from './unary-response.ts';
 
 /** What is known about the write that a failed call asked for. */
 export type Outcome = 'not-a-write' | 'not-applied' | 'unknown';
@@ -67,6 +68,11 @@ export class CallFailure extends Error {
       this.reason === 'CONNECTION' &&
       /^the (certificate of the node|port speaks plain text)/.test(this.message)
     );
+  }
+
+  /** How long the node asks the client to wait before a retry. */
+  get retryAfterMs(): number | undefined {
+    return durationMsOf(this.detail?.retryAfter);
   }
 
   /** The exit code that tells this failure. */

@@ -1,7 +1,9 @@
 /** A quick load against a running cluster: a fixed number of operations in flight, for a fixed time, measured at the client. */
 
 import { randomBytes } from 'node:crypto';
-import { createChannel, createClientFactory, Metadata } from 'nice-grpc';
+import { EventEmitter, once } from 'node:events';
+import { createHistogram } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   type GetRequest,
   KeyValueServiceDefinition,
@@ -13,7 +15,6 @@ import {
 import { Key, type ReadOptions, Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from './client.ts';
 import { CallFailure, itemFailure } from './failure.ts';
-import { credentialsOf } from './grpc-credentials.ts';
 
 /** What to send. */
 export interface LoadPlan {
@@ -46,36 +47,26 @@ export interface LoadResult {
   readonly failures: Readonly<Record<string, number>>;
 }
 
-/** Latencies as counts per 0.1 % wide class, so that a long run takes no memory. */
+/** Latencies in milliseconds, recorded as microseconds with three significant digits. */
 export class LatencyHistogram {
-  private readonly counts = new Map<number, number>();
-  private total = 0;
+  readonly #micros = createHistogram();
   maxMs = 0;
 
   add(ms: number): void {
-    const index = Math.ceil(Math.log(Math.max(ms, MIN_MS) / MIN_MS) / CLASS_LOG);
-    this.counts.set(index, (this.counts.get(index) ?? 0) + 1);
-    this.total++;
-    if (ms > this.maxMs) this.maxMs = ms;
+    this.#micros.record(Math.max(1, Math.round(ms * 1000)));
+    this.maxMs = Math.max(this.maxMs, ms);
   }
 
   get count(): number {
-    return this.total;
+    return this.#micros.count;
   }
 
   /** The latency that `fraction` of all did not exceed; 0 without any. */
   quantileMs(fraction: number): number {
-    let left = Math.ceil(this.total * fraction);
-    for (const index of [...this.counts.keys()].sort((a, b) => a - b)) {
-      left -= this.counts.get(index) as number;
-      if (left <= 0) return Math.min(MIN_MS * Math.exp(index * CLASS_LOG), this.maxMs);
-    }
-    return 0;
+    return Math.min(this.#micros.percentile(fraction * 100) / 1000, this.maxMs);
   }
 }
 
-const MIN_MS = 0.001;
-const CLASS_LOG = Math.log(1.001);
 /** How long the run waits for answers after the last operation was sent. */
 const TAIL_MS = 15_000;
 
@@ -143,7 +134,7 @@ async function unaryLoad(
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
       onFailure(error);
-      await new Promise((resolve) => setTimeout(resolve, REST_MS));
+      await sleep(REST_MS);
     }
   }
 }
@@ -151,17 +142,14 @@ async function unaryLoad(
 /** Keeps `inFlight` operations on their way on one stream. Each message carries as many as were answered since the last one. */
 async function pipelineLoad(
   run: LoadRun,
-  { tls, token }: ClusterClient,
+  client: ClusterClient,
   endpoint: string,
   inFlight: number,
 ): Promise<void> {
   const { plan, latencies, onFailure, endsAt } = run;
   const startedAt = new Map<number, number>();
-  const giveUp = AbortSignal.timeout(plan.durationMs + TAIL_MS);
-  const channel = createChannel(endpoint, tls && credentialsOf(tls), { 'grpc.enable_channelz': 0 });
-  const keyValue = createClientFactory().create(KeyValueServiceDefinition, channel);
-  const metadata = new Metadata(token === undefined ? {} : { authorization: `Bearer ${token}` });
-  let wake: () => void = () => {};
+  const stop = AbortSignal.timeout(plan.durationMs + TAIL_MS);
+  const events = new EventEmitter();
   let nextId = 1;
 
   async function* requests(): AsyncGenerator<PipelineRequest> {
@@ -173,12 +161,7 @@ async function pipelineLoad(
         operations.push({ id, op: operationOf(plan), timeout: undefined });
       }
       if (operations.length > 0) yield { operations };
-      else {
-        await new Promise<void>((resolve) => {
-          wake = resolve;
-          setTimeout(resolve, Math.max(0, endsAt - performance.now()));
-        });
-      }
+      else await once(events, 'response');
     }
   }
 
@@ -189,23 +172,18 @@ async function pipelineLoad(
       onFailure(itemFailure(result.status, endpoint));
     else if (start !== undefined) latencies.add(performance.now() - start);
   };
+  const responses = client.stream(endpoint, KeyValueServiceDefinition, 'pipeline', requests(), { stop });
   try {
-    for await (const response of keyValue.pipeline(requests(), { signal: giveUp, metadata })) {
+    for await (const response of responses) {
       for (const result of response.results) settle(result);
-      wake();
+      events.emit('response');
     }
+    stop.throwIfAborted();
   } catch (error) {
     const lost = startedAt.size;
-    const fields = {
-      code: 'ABORTED',
-      reason: 'STREAM',
-      outcome: 'unknown',
-      endpoint,
-    } as const;
+    const fields = { code: 'ABORTED', reason: 'STREAM', outcome: 'unknown', endpoint } as const;
     const failure = new CallFailure({ ...fields, message: (error as Error).message }, { cause: error });
     for (let index = 0; index < Math.max(lost, 1); index++) onFailure(failure);
-  } finally {
-    channel.close();
   }
 }
 

@@ -2,15 +2,18 @@ import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import {
   connect as connectHttp2,
+  constants,
   createServer,
   type Http2Server,
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from 'node:http2';
 import { type AddressInfo, connect, createServer as createTcpServer, type Server } from 'node:net';
+import { Readable } from 'node:stream';
 import { afterEach, expect, test, vi } from 'vitest';
+import { frameMessage } from '../../grpc/framing.ts';
+import { receiveResponse } from './call-response.ts';
 import { CallError, NodeConnection } from './node-connection.ts';
-import { framed, receiveResponse } from './unary-response.ts';
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -51,7 +54,7 @@ function connection(endpoint: string, timeoutMs = 5_000, token?: string): NodeCo
 function responseOk(stream: ServerHttp2Stream, message: Uint8Array): void {
   stream.respond({ 'content-type': 'application/grpc+proto' }, { waitForTrailers: true });
   stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
-  stream.end(framed(message));
+  stream.end(frameMessage(message));
 }
 
 async function failureOf(call: Promise<unknown>): Promise<CallError> {
@@ -112,7 +115,7 @@ test('a stream that is reset, an answer that is cut, and one that is too long ar
   const cut = await connectionTo((stream) => {
     stream.respond({}, { waitForTrailers: true });
     stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
-    stream.end(framed(hello).subarray(0, 7));
+    stream.end(frameMessage(hello).subarray(0, 7));
   });
   expect((await failureOf(cut.connection.call('/s/m', hello))).code).toBe('INTERNAL');
   const long = await connectionTo((stream) => responseOk(stream, Buffer.alloc(17 * 1024 * 1024)));
@@ -129,17 +132,33 @@ test('a server that never answers is given up, and is told', async () => {
   await cancelled.promise;
 });
 
+test('aborting a stream cancels the call, although the server has stopped reading requests', async () => {
+  const stop = new AbortController();
+  const resetCode = Promise.withResolvers<number | undefined>();
+  const { connection } = await connectionTo((stream) => {
+    stream.pause().once('close', () => resetCode.resolve(stream.rstCode));
+    stream.respond({ 'content-type': 'application/grpc+proto' });
+    stream.write(frameMessage(hello));
+  });
+  async function* endless(): AsyncGenerator<Uint8Array> {
+    for (;;) yield Buffer.alloc(100_000);
+  }
+  for await (const _ of connection.stream('/s/m', endless(), { stop: stop.signal })) stop.abort();
+  expect(await resetCode.promise).toBe(constants.NGHTTP2_CANCEL);
+});
+
 test('a stream on which the server falls silent fails, and the next call connects again', async () => {
   const sessions = new Set<ServerHttp2Session>();
   const { connection } = await connectionTo((stream, session) => {
     sessions.add(session);
     stream.respond({ 'content-type': 'application/grpc+proto' });
-    stream.write(framed(hello));
+    stream.write(frameMessage(hello));
   });
   const messages: Uint8Array[] = [];
   const follow = async (): Promise<void> => {
     const ends = { stop: new AbortController().signal, silentMsMax: 50 };
-    for await (const message of connection.stream('/s/m', hello, ends)) messages.push(message);
+    for await (const message of connection.stream('/s/m', Readable.from([hello]), ends))
+      messages.push(message);
   };
   const silent = { code: 'UNAVAILABLE', message: 'the server has said nothing for 50 ms' };
   expect(await failureOf(follow())).toMatchObject(silent);

@@ -1,17 +1,17 @@
 /**
- * gRPC calls on one connection to a node, with one request each. It stands on node:http2, because grpc-js takes longer to load than all the rest of a
+ * gRPC calls on one connection to a node. It stands on node:http2, because grpc-js takes longer to load than all the rest of a
  * `kindred get` (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
  */
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect as connectSocket, type Socket } from 'node:net';
+import { aborted } from 'node:util';
 import { isLoopback } from '../../config/host.ts';
+import { frameMessage } from '../../grpc/framing.ts';
+import { type CallEnd, receiveMessages, receiveResponse, type StreamOptions } from './call-response.ts';
 import { type HttpProxy, proxyOf } from './proxy.ts';
-import { receiveMessages, type StreamEnds } from './response-stream.ts';
-import type { ClientTls } from './secure-socket.ts';
-import { secureFailureText, secureSocket } from './secure-socket.ts';
+import { type ClientTls, secureFailureText, secureSocket } from './secure-socket.ts';
 import type { TokenSource } from './token-source.ts';
-import { type CallEnd, framed, receiveResponse } from './unary-response.ts';
 
 /** A call that ended without an answer. */
 export class CallError extends Error implements CallEnd {
@@ -41,78 +41,100 @@ const connectMsMax = 20_000;
 /** How much longer than the deadline the client waits for the server's word on it. */
 const responseGraceMs = 250;
 
+export interface ConnectionOptions {
+  /** The deadline of a unary call, and the time allowed for connecting. */
+  readonly timeoutMs: number;
+  /** The interval of pings, each of which must be acknowledged before the next one. Default: no pings. */
+  readonly keepaliveMs?: number | undefined;
+  /** Default: plain text. */
+  readonly tls?: ClientTls | undefined;
+  readonly token?: TokenSource | undefined;
+}
+
 /** Connects with the first call, and again with the next one after the connection has ended. */
 export class NodeConnection {
   readonly #endpoint: string;
-  readonly #timeoutMs: number;
-  readonly #tls: ClientTls | undefined;
-  readonly #token: TokenSource | undefined;
+  readonly #options: ConnectionOptions;
   #session: Promise<ClientHttp2Session> | undefined;
   #socket: Socket | undefined;
   #proxy: HttpProxy | undefined;
 
-  /** `endpoint` is `host:port`. Each call may take `timeoutMs`. Without `tls` it is plain text. */
-  constructor(
-    endpoint: string,
-    {
-      timeoutMs,
-      tls,
-      token,
-    }: {
-      readonly timeoutMs: number;
-      readonly tls?: ClientTls | undefined;
-      readonly token?: TokenSource | undefined;
-    },
-  ) {
+  /** `endpoint` is `host:port`. */
+  constructor(endpoint: string, options: ConnectionOptions) {
     this.#endpoint = endpoint;
-    this.#timeoutMs = timeoutMs;
-    this.#tls = tls;
-    this.#token = token;
+    this.#options = options;
   }
 
   /** Sends `request` to the method at `path`, and returns the bytes of the answer. Throws CallError. */
   async call(path: string, request: Uint8Array): Promise<Uint8Array> {
+    const { timeoutMs } = this.#options;
     // The server gives up a little before this, and says what it knows. The signal is for a server that does not.
-    const giveUp = AbortSignal.timeout(this.#timeoutMs + responseGraceMs);
+    const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     this.#session ??= this.#connect();
-    const session = await this.#session;
-    const stream = this.#open(session, path, { 'grpc-timeout': `${this.#timeoutMs}m` });
-    stream.end(framed(request));
-    const response = await receiveResponse(stream, giveUp, `no answer within ${this.#timeoutMs} ms`);
+    const stream = this.#open(await this.#session, path, { 'grpc-timeout': `${timeoutMs}m` });
+    stream.end(frameMessage(request));
+    const response = await receiveResponse(stream, giveUp, `no answer within ${timeoutMs} ms`);
     if (response instanceof Uint8Array) return response;
-    throw new CallError(response, { sent: response.isRejected !== true, proxy: this.#proxy });
+    throw this.#errorOf(response);
   }
 
-  /** The same for a method that answers with a stream, which may go on for as long as it likes. Throws CallError. */
-  async *stream(path: string, request: Uint8Array, ends: StreamEnds): AsyncGenerator<Uint8Array, void> {
+  /** Calls a streaming method, without a deadline. `requests` is read only as fast as the node accepts them. Throws CallError. */
+  async *stream(
+    path: string,
+    requests: AsyncIterable<Uint8Array>,
+    options: StreamOptions,
+  ): AsyncGenerator<Uint8Array, void> {
+    const { stop } = options;
+    const session = await this.connect(stop);
+    if (session === undefined) return;
+    const stream = this.#open(session, path, {}, { signal: stop });
+    let requestError: unknown;
+    sendMessages(stream, requests).catch((error: Error) => {
+      requestError = error;
+      stream.destroy(error);
+    });
+    const end = yield* receiveMessages(stream, options);
+    if (requestError !== undefined) throw requestError;
+    if (end !== undefined && !stop.aborted) throw this.#errorOf(end);
+  }
+
+  /** Connects if necessary. Resolves with undefined if `stop` is aborted first. Throws CallError. */
+  async connect(stop: AbortSignal): Promise<ClientHttp2Session | undefined> {
     this.#session ??= this.#connect();
-    const session = await this.#session;
-    const stream = this.#open(session, path);
-    stream.end(framed(request));
-    const end = yield* receiveMessages(stream, ends);
-    if (end !== undefined) throw new CallError(end, { sent: end.isRejected !== true, proxy: this.#proxy });
+    const session = await Promise.race([this.#session, aborted(stop, this.#session)]);
+    return session && !stop.aborted ? session : undefined;
   }
 
   #open(
     session: ClientHttp2Session,
     path: string,
-    headers: Readonly<Record<string, string>> = {},
+    headers: Readonly<Record<string, string>>,
+    options?: { readonly signal: AbortSignal },
   ): ClientHttp2Stream {
+    const { token } = this.#options;
+    const allHeaders = {
+      ':method': 'POST',
+      ':path': path,
+      'content-type': 'application/grpc+proto',
+      te: 'trailers',
+      'user-agent': 'kindred-cli',
+      ...headers,
+      ...(token !== undefined && { authorization: `Bearer ${token()}` }),
+    };
     try {
-      return session.request({
-        ':method': 'POST',
-        ':path': path,
-        'content-type': 'application/grpc+proto',
-        te: 'trailers',
-        'user-agent': 'kindred-cli',
-        ...headers,
-        ...(this.#token !== undefined && { authorization: `Bearer ${this.#token()}` }),
-      });
+      return session.request(allHeaders, options);
     } catch {
       // The server has just ended the connection, as a draining node does.
-      const end = { code: 'UNAVAILABLE', message: 'the server takes no more calls' };
-      throw new CallError(end, { sent: false, proxy: this.#proxy });
+      throw this.#errorOf({
+        code: 'UNAVAILABLE',
+        message: 'the server takes no more calls',
+        isRejected: true,
+      });
     }
+  }
+
+  #errorOf(end: CallEnd): CallError {
+    return new CallError(end, { sent: end.isRejected !== true, proxy: this.#proxy });
   }
 
   close(): void {
@@ -125,15 +147,19 @@ export class NodeConnection {
 
   /** Waits for the server's first word, so that no request goes to what does not speak HTTP/2. */
   async #connect(): Promise<ClientHttp2Session> {
+    const { tls, token, timeoutMs, keepaliveMs } = this.#options;
     const forget = (): void => {
       this.#session = undefined;
     };
     try {
       this.#proxy = await proxyOf(this.#endpoint);
-      checkToken({ tls: this.#tls, token: this.#token?.() }, this.#endpoint, this.#proxy);
+      const address = this.#proxy?.address ?? this.#endpoint;
+      if (token !== undefined && tls === undefined && !isLoopback(hostAndPort(address).host)) {
+        const message = `others could read the token on its way to ${address}: connect with TLS (--ca ca.crt, or --ca system)`;
+        throw this.#errorOf({ code: 'UNAUTHENTICATED', message, isRejected: true });
+      }
       const socket = (await this.#proxy?.connect()) ?? directSocket(this.#endpoint);
       this.#socket = socket;
-      const tls = this.#tls;
       const session = connectHttp2(`${tls === undefined ? 'http' : 'https'}://${this.#endpoint}`, {
         createConnection: () => (tls === undefined ? socket : secureSocket(socket, this.#endpoint, tls)),
         // The commands bound what is under way.
@@ -141,32 +167,42 @@ export class NodeConnection {
         settings: { enablePush: false, initialWindowSize: windowBytes },
       });
       session.once('close', forget).once('goaway', forget);
-      await firstSettings(session, socket, Math.min(this.#timeoutMs + responseGraceMs, connectMsMax));
+      await firstSettings(session, socket, Math.min(timeoutMs + responseGraceMs, connectMsMax));
       session.setLocalWindowSize(windowBytes);
+      if (keepaliveMs !== undefined) keepAlive(session, keepaliveMs);
       return session;
     } catch (error) {
       forget();
       if (error instanceof CallError) throw error;
       const { code, message } = error as NodeJS.ErrnoException;
       const text =
-        (this.#tls && secureFailureText(error as Error, this.#endpoint)) ??
+        (tls && secureFailureText(error as Error, this.#endpoint)) ??
         [code, message].filter(Boolean).join(' ');
-      const end = { code: 'UNAVAILABLE', message: text };
-      throw new CallError(end, { sent: false, proxy: this.#proxy });
+      throw this.#errorOf({ code: 'UNAVAILABLE', message: text, isRejected: true });
     }
   }
 }
 
-/** Throws CallError if the token would leave this machine in plain text. To be called before a connection is made. */
-export function checkToken(
-  { tls, token }: { readonly tls: ClientTls | undefined; readonly token: string | undefined },
-  endpoint: string,
-  proxy: HttpProxy | undefined,
-): void {
-  const address = proxy?.address ?? endpoint;
-  if (token === undefined || tls !== undefined || isLoopback(hostAndPort(address).host)) return;
-  const message = `others could read the token on its way to ${address}: connect with TLS (--ca ca.crt, or --ca system)`;
-  throw new CallError({ code: 'UNAUTHENTICATED', message }, { sent: false, proxy });
+async function sendMessages(stream: ClientHttp2Stream, requests: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const request of requests) {
+    if (!stream.writable) return;
+    await new Promise((resolve) => stream.write(frameMessage(request), resolve));
+  }
+  stream.end();
+}
+
+/** Drops the connection if a ping goes unanswered, because a machine that has disappeared never closes it. */
+function keepAlive(session: ClientHttp2Session, intervalMs: number): void {
+  let isAcknowledged = true;
+  const timer = setInterval(() => {
+    if (!isAcknowledged || session.destroyed)
+      return session.destroy(new Error('the server does not respond to pings'));
+    isAcknowledged = false;
+    session.ping((error) => {
+      isAcknowledged = error === null;
+    });
+  }, intervalMs);
+  session.once('close', () => clearInterval(timer));
 }
 
 function directSocket(endpoint: string): Socket {

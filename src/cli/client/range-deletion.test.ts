@@ -8,6 +8,7 @@ import {
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { CommandRun } from '../run-command.ts';
 import type { ClusterClient } from './client.ts';
 import { deleteRange, type RangeDeletionFlags } from './range-deletion.ts';
 
@@ -49,12 +50,16 @@ test('what goes on with an interrupted dry run is a dry run', async () => {
     state: LongRunning_State.STATE_CANCELLED,
   };
   const node = { endpoint: 'n', call: async () => ({ operation: LongRunning.create(ended) }) };
-  const client = { writeOnce: (ask: (at: typeof node) => unknown) => ask(node) } as unknown as ClusterClient;
+  const client = {
+    writeOnce: (ask: (at: typeof node) => unknown) => ask(node),
+    close: () => {},
+  } as unknown as ClusterClient;
   const goesOn = async (more: Partial<RangeDeletionFlags>): Promise<string> => {
     const told: string[] = [];
     const terminal = { out: () => {}, err: (text: string) => told.push(text) } as unknown as Terminal;
     const flags = { bucket: 'default', timeout: '5s', endpoint: [], group: 'g', wholeGroup: true, ...more };
-    expect(await deleteRange(client, flags, terminal)).toBe(1);
+    const run = new CommandRun(client, flags, terminal);
+    expect(await deleteRange(run).finally(() => run.close())).toBe(1);
     return told.join('');
   };
   expect(await goesOn({ dryRun: true, keysPerSecond: 9, writtenBefore: '2026-01-31' })).toContain(

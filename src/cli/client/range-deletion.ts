@@ -1,5 +1,6 @@
 /** `kindred delete` without a KEY: has a node delete all keys of a range, and shows how far it is. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import {
   type LongRunning,
@@ -8,18 +9,14 @@ import {
   LongRunning_State as State,
 } from '../../gen/kindred/v1/operation.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { parseBytes } from '../output/bytes-text.ts';
-import { ProgressLine, percentText } from '../output/progress-line.ts';
+import { percentText } from '../output/progress-line.ts';
 import { timestampText } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import type { ClusterClient } from './client.ts';
-import { type ConditionFlags, encodingOf, groupOf, type WriteFlags } from './request-options.ts';
+import { bucketWords, clusterCommand, optionName, optionWords } from '../output/suggested-command.ts';
+import { UsageError } from '../output/terminal.ts';
+import type { CommandRun } from '../run-command.ts';
+import { type ConditionFlags, type RangeFlags, rangeOf, type WriteFlags } from './request-options.ts';
 
-export interface RangeDeletionFlags extends WriteFlags, ConditionFlags {
-  readonly prefix?: string;
-  readonly start?: string;
-  readonly end?: string;
+export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFlags {
   readonly wholeGroup?: boolean;
   readonly wholeBucket?: boolean;
   readonly dryRun?: boolean;
@@ -30,11 +27,9 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags {
 const lookMs = 300;
 
 /** Waits for the end. Ctrl-C cancels it. Returns the exit code. Throws CallFailure and UsageError. */
-export async function deleteRange(
-  client: ClusterClient,
-  flags: RangeDeletionFlags,
-  terminal: Terminal,
-): Promise<number> {
+export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
+  const { client, flags } = run;
+  run.whenUnknown = 'run the command again, which is refused while the first deletion is at work';
   const request = requestOf(flags);
   let endpoint = '';
   // Another node would begin a second deletion, which Ctrl-C would cancel without the first.
@@ -45,33 +40,33 @@ export async function deleteRange(
   let now = operation as LongRunning;
   const id = { id: now.id };
   const goOn = (): string => restartCommand(flags, now.startedAt);
-  const cancel = (): void => {
+  run.catchInterrupt().addEventListener('abort', () => {
     void client
       .at(endpoint, true, (node) => node.call(OperationServiceDefinition, 'cancelOperation', id))
       .catch(() => undefined);
-  };
-  const line = new ProgressLine(terminal, flags.json === true);
-  process.once('SIGINT', cancel);
+  });
   try {
     while (now.state === State.STATE_RUNNING) {
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+      await sleep(lookMs);
       const response = await client.at(endpoint, true, (node) =>
         node.call(OperationServiceDefinition, 'getOperation', id),
       );
       now = response.operation ?? now;
       const { progress: fraction, detail } = now;
-      line.show(() => `${percentText(fraction)}  ${detail}`);
+      run.progress.show(() => `${percentText(fraction)}  ${detail}`);
     }
   } catch (error) {
-    line.clear();
-    if (flags.json !== true)
-      terminal.err(`Nobody knows how far the deletion has come. To go on: ${goOn()}\n`);
+    run.note(`Nobody knows how far the deletion has come. To go on: ${goOn()}`);
     throw error;
-  } finally {
-    process.off('SIGINT', cancel);
-    line.clear();
   }
-  return tellEnd(now, flags, terminal, goOn);
+  const { keys_seen: seen = 0, keys_deleted: deleted = 0, keys_left: left = 0 } = now.counters;
+  const done = now.state === State.STATE_DONE;
+  const startedAt = now.startedAt === undefined ? null : timestampText(now.startedAt);
+  const text = flags.dryRun === true ? `${seen} keys would be deleted\n` : `${deleted} keys deleted\n`;
+  run.print({ done, seen, deleted, left, startedAt }, text);
+  if (left > 0) run.note(`${left} keys have changed meanwhile, or could not be reached, and are left`);
+  if (!done) run.note(`${now.error?.message ?? 'cancelled'}. To go on: ${goOn()}`);
+  return done && left === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 /** Options of a write that mean nothing for a range. Whoever gives one has meant a key, and its variable was not set. */
@@ -91,10 +86,8 @@ const optionsOfOneKey = [
 /** Throws UsageError unless the flags say which keys are meant, and mean no more than they say. */
 function checkIsRange(flags: RangeDeletionFlags): void {
   const ofOneKey = optionsOfOneKey.find((name) => flags[name] !== undefined);
-  if (ofOneKey !== undefined) {
-    const option = ofOneKey.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-    throw new UsageError(`--${option} is for one key, and KEY is missing`);
-  }
+  if (ofOneKey !== undefined)
+    throw new UsageError(`${optionName(ofOneKey)} is for one key, and KEY is missing`);
   const bounds = (['prefix', 'start', 'end'] as const).filter((name) => flags[name] !== undefined);
   const empty = bounds.find((name) => flags[name] === '');
   if (empty !== undefined) throw new UsageError(`--${empty} is empty: leave it out, or name a range`);
@@ -111,17 +104,9 @@ function checkIsRange(flags: RangeDeletionFlags): void {
 
 function requestOf(flags: RangeDeletionFlags): StartDeleteRequest {
   checkIsRange(flags);
-  const { bucket, prefix, start, end, writtenBefore } = flags;
-  const bound = (text: string | undefined, what: string): Uint8Array =>
-    parseBytes(text ?? '', encodingOf(flags), what);
+  const { writtenBefore } = flags;
   return StartDeleteRequest.create({
-    range: {
-      bucket,
-      group: groupOf(flags),
-      prefix: bound(prefix, '--prefix'),
-      start: bound(start, '--start'),
-      end: bound(end, '--end'),
-    },
+    range: rangeOf(flags),
     wholeBucket: flags.wholeBucket ?? false,
     dryRun: flags.dryRun ?? false,
     keysPerSecondMax: flags.keysPerSecond ?? 0,
@@ -138,43 +123,22 @@ function timeOf(text: string): Timestamp {
 }
 
 function restartCommand(flags: RangeDeletionFlags, startedAt: Timestamp | undefined): string {
-  const { bucket, group, prefix, start, end, wholeGroup, wholeBucket, base64, hex } = flags;
-  const { dryRun, keysPerSecond } = flags;
   const since = flags.writtenBefore ?? (startedAt && timestampText(startedAt)) ?? '';
   return clusterCommand(
     flags,
     'delete',
-    ...(bucket === 'default' ? [] : ['--bucket', bucket]),
-    ...(group === undefined ? [] : ['--group', group]),
-    ...(prefix === undefined ? [] : ['--prefix', prefix]),
-    ...(start === undefined ? [] : ['--start', start]),
-    ...(end === undefined ? [] : ['--end', end]),
-    ...(wholeGroup === true ? ['--whole-group'] : []),
-    ...(wholeBucket === true ? ['--whole-bucket'] : []),
-    ...(base64 === true ? ['--base64'] : hex === true ? ['--hex'] : []),
-    ...(keysPerSecond === undefined ? [] : ['--keys-per-second', String(keysPerSecond)]),
-    ...(dryRun === true ? ['--dry-run'] : ['--written-before', since]),
+    ...bucketWords(flags),
+    ...optionWords(
+      flags,
+      'prefix',
+      'start',
+      'end',
+      'wholeGroup',
+      'wholeBucket',
+      'base64',
+      'hex',
+      'keysPerSecond',
+    ),
+    ...(flags.dryRun === true ? ['--dry-run'] : ['--written-before', since]),
   );
-}
-
-function tellEnd(
-  { state, counters, error, startedAt }: LongRunning,
-  flags: RangeDeletionFlags,
-  terminal: Terminal,
-  goOn: () => string,
-): number {
-  const seen = counters['keys_seen'] ?? 0;
-  const deleted = counters['keys_deleted'] ?? 0;
-  const left = counters['keys_left'] ?? 0;
-  const isDone = state === State.STATE_DONE;
-  if (flags.json === true) {
-    const started = startedAt && timestampText(startedAt);
-    terminal.out(`${JSON.stringify({ done: isDone, seen, deleted, left, startedAt: started ?? null })}\n`);
-  } else {
-    terminal.out(flags.dryRun === true ? `${seen} keys would be deleted\n` : `${deleted} keys deleted\n`);
-    if (left > 0)
-      terminal.err(`${left} keys have changed meanwhile, or could not be reached, and are left\n`);
-    if (!isDone) terminal.err(`${error?.message ?? 'cancelled'}. To go on: ${goOn()}\n`);
-  }
-  return isDone && left === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }

@@ -12,6 +12,7 @@ import {
   Durability,
   Handoff,
   Key,
+  type KeyRange,
   ReadOptions,
   WriteOptions,
 } from '../../gen/kindred/v1/types.ts';
@@ -35,6 +36,13 @@ export interface KeyFlags extends ConnectionFlags {
   readonly group?: string;
   readonly base64?: boolean;
   readonly hex?: boolean;
+}
+
+/** Options of commands that select a range of keys. */
+export interface RangeFlags extends KeyFlags {
+  readonly prefix?: string;
+  readonly start?: string;
+  readonly end?: string;
 }
 
 /** How strong a request is. */
@@ -73,9 +81,20 @@ export const LEVEL_NAMES: readonly string[] = [
 ];
 /** Those that reads take. */
 export const READ_LEVEL_NAMES: readonly string[] = LEVEL_NAMES.filter((name) => name !== 'any');
-const DURABILITY_NAMES = ['buffered', 'sync-one', 'sync-quorum'];
-const HANDOFF_NAMES = ['strict', 'sloppy'];
-const BLIND_NAMES = ['overwrite', 'add-sibling', 'reject'];
+const durabilities: Readonly<Record<string, Durability>> = {
+  buffered: Durability.DURABILITY_BUFFERED,
+  'sync-one': Durability.DURABILITY_SYNC_ONE,
+  'sync-quorum': Durability.DURABILITY_SYNC_QUORUM,
+};
+const handoffs: Readonly<Record<string, Handoff>> = {
+  strict: Handoff.HANDOFF_STRICT,
+  sloppy: Handoff.HANDOFF_SLOPPY,
+};
+const blindWrites: Readonly<Record<string, BlindWrite>> = {
+  overwrite: BlindWrite.BLIND_WRITE_OVERWRITE,
+  'add-sibling': BlindWrite.BLIND_WRITE_ADD_SIBLING,
+  reject: BlindWrite.BLIND_WRITE_REJECT,
+};
 
 /** Longer makes no sense: every node gives up after its own maximum, which is seconds by default. */
 const TIMEOUT_MS_MAX = 3_600_000;
@@ -142,17 +161,12 @@ export function addWriteOptions(command: Command): Command {
       '-c, --context <context>',
       'replace exactly the versions in this context, a base64url string from get, put or delete',
     )
-    .addOption(
-      new Option(
-        '--durability <mode>',
-        "which replicas must sync the write to disk (default: the bucket's setting)",
-      ).choices(DURABILITY_NAMES),
-    )
+    .addOption(durabilityOption("which replicas must sync the write to disk (default: the bucket's setting)"))
     .addOption(
       new Option(
         '--handoff <mode>',
         "sloppy handoff counts fallback nodes toward the consistency level (default: the bucket's setting)",
-      ).choices(HANDOFF_NAMES),
+      ).choices(Object.keys(handoffs)),
     )
     .option(
       '--request-id <id>',
@@ -169,6 +183,10 @@ export function levelOption(description: string, names: readonly string[]): Opti
   );
 }
 
+export function durabilityOption(description: string): Option {
+  return new Option('--durability <mode>', description).choices(Object.keys(durabilities));
+}
+
 export function replicasOption(): Option {
   const description = 'number of replicas that must respond, instead of --level';
   return new Option('--replicas <count>', description).argParser(parseCount).conflicts('level');
@@ -180,7 +198,7 @@ export function blindOption(): Option {
     '--blind <mode>',
     "what a write without --context does to an existing value (default: the bucket's setting)",
   )
-    .choices(BLIND_NAMES)
+    .choices(Object.keys(blindWrites))
     .conflicts('context');
 }
 
@@ -243,10 +261,18 @@ export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: bo
 }
 
 /** `undefined`: no group is named. */
-export function groupOf(flags: KeyFlags): Uint8Array | undefined {
+function groupOf(flags: KeyFlags): Uint8Array | undefined {
   if (flags.group === undefined) return undefined;
   if (flags.group === '') throw new UsageError('--group is empty: leave it out for keys without a group');
   return parseBytes(flags.group, encodingOf(flags), '--group');
+}
+
+/** The range that the flags select. */
+export function rangeOf(flags: RangeFlags): KeyRange {
+  const bound = (name: 'prefix' | 'start' | 'end'): Uint8Array =>
+    parseBytes(flags[name] ?? '', encodingOf(flags), `--${name}`);
+  const { bucket } = flags;
+  return { bucket, group: groupOf(flags), prefix: bound('prefix'), start: bound('start'), end: bound('end') };
 }
 
 /** The key that KEY stands for. */
@@ -340,8 +366,8 @@ export function readOptionsOf(flags: ReadFlags): ReadOptions {
 export function writeOptionsOf(flags: WriteFlags): WriteOptions {
   return WriteOptions.create({
     strength: strengthOf(flags),
-    durability: durabilityOf(flags.durability),
-    handoff: handoffOf(flags.handoff),
+    durability: durabilities[flags.durability ?? ''] ?? Durability.DURABILITY_UNSPECIFIED,
+    handoff: handoffs[flags.handoff ?? ''] ?? Handoff.HANDOFF_UNSPECIFIED,
     requestId: flags.requestId === undefined ? randomBytes(16) : parseRequestId(flags.requestId),
   });
 }
@@ -353,16 +379,8 @@ export function causalityOf(flags: {
 }): { $case: 'context'; value: Uint8Array } | { $case: 'blind'; value: BlindWrite } | undefined {
   const context = parseContext(flags.context, '--context');
   if (context !== undefined) return { $case: 'context', value: context };
-  switch (flags.blind) {
-    case 'overwrite':
-      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_OVERWRITE };
-    case 'add-sibling':
-      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING };
-    case 'reject':
-      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT };
-    default:
-      return undefined;
-  }
+  const blind = blindWrites[flags.blind ?? ''];
+  return blind === undefined ? undefined : { $case: 'blind', value: blind };
 }
 
 /**
@@ -420,30 +438,6 @@ function levelOf(name: string, allowed: readonly string[], flag: string): Consis
   if (!allowed.includes(name)) throw new UsageError(`${flag} "${name}" must be one of ${allowed.join(', ')}`);
   const constant = `CONSISTENCY_LEVEL_${name.replace('-', '_').toUpperCase()}`;
   return ConsistencyLevel[constant as keyof typeof ConsistencyLevel];
-}
-
-function durabilityOf(name: string | undefined): Durability {
-  switch (name) {
-    case 'buffered':
-      return Durability.DURABILITY_BUFFERED;
-    case 'sync-one':
-      return Durability.DURABILITY_SYNC_ONE;
-    case 'sync-quorum':
-      return Durability.DURABILITY_SYNC_QUORUM;
-    default:
-      return Durability.DURABILITY_UNSPECIFIED;
-  }
-}
-
-function handoffOf(name: string | undefined): Handoff {
-  switch (name) {
-    case 'strict':
-      return Handoff.HANDOFF_STRICT;
-    case 'sloppy':
-      return Handoff.HANDOFF_SLOPPY;
-    default:
-      return Handoff.HANDOFF_UNSPECIFIED;
-  }
 }
 
 function parseRequestId(text: string): Uint8Array {

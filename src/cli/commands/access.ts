@@ -28,7 +28,7 @@ import { grantText, parseGrant } from '../output/grant-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface RoleFlags extends ConnectionFlags {
   readonly allow: readonly string[];
@@ -51,53 +51,34 @@ export function addAccessCommand(program: Command, context: CommandContext): voi
     .command('access')
     .description('manage roles, identities and quotas')
     .addHelpText('after', '\nWithout a subcommand, it runs "kindred access show".');
-  addShowCommand(access, context);
-  addWhoAmICommand(access, context);
+  addConnectionOptions(
+    access
+      .command('show', { isDefault: true })
+      .description('show the access mode, roles, identities and quotas'),
+  ).action(clientAction(context, showAccess));
+  addConnectionOptions(access.command('whoami').description('show your identity and roles')).action(
+    clientAction(context, whoAmI),
+  );
   addModeCommand(access, context);
   addRoleCommand(access, context);
   addIdentityCommand(access, context);
   addQuotaCommand(access, context);
 }
 
-function addShowCommand(access: Command, context: CommandContext): void {
-  const { terminal } = context;
-  addConnectionOptions(
-    access
-      .command('show', { isDefault: true })
-      .description('show the access mode, roles, identities and quotas'),
-  ).action((flags: ConnectionFlags) =>
-    runClientCommand(context, flags, async (client) => {
-      const response = await currentAccess(client);
-      terminal.out(
-        flags.json === true
-          ? `${JSON.stringify(accessJson(response))}\n`
-          : accessText(response, lineColumns(terminal)),
-      );
-      return { exit: CLIENT_EXIT.ok };
-    }),
-  );
+async function showAccess(run: CommandRun): Promise<void> {
+  const response = await currentAccess(run.client);
+  run.print(accessJson(response), accessText(response, lineColumns(run.terminal)));
 }
 
-function addWhoAmICommand(access: Command, context: CommandContext): void {
-  const { terminal } = context;
-  addConnectionOptions(access.command('whoami').description('show your identity and roles')).action(
-    (flags: ConnectionFlags) =>
-      runClientCommand(context, flags, async (client) => {
-        const response = await client.read((node) => node.call(AccessServiceDefinition, 'whoAmI', {}));
-        const { identity, roles, problem } = response;
-        const mode = modeText(response.mode);
-        if (flags.json === true) terminal.out(`${JSON.stringify({ identity, roles, mode, problem })}\n`);
-        else {
-          const who =
-            identity === ''
-              ? problem || 'the cluster does not authenticate callers'
-              : `${identity}: ${roles.join(', ') || 'no roles'}`;
-          terminal.out(`${who}\n${modeSentence(response.mode)}\n`);
-        }
-        const isTokenRejected = client.tokenSource !== undefined && problem !== '';
-        return { exit: isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
-      }),
-  );
+async function whoAmI(run: CommandRun): Promise<number> {
+  const { identity, roles, mode, problem } = await run.client.query(AccessServiceDefinition, 'whoAmI', {});
+  const who =
+    identity === ''
+      ? problem || 'the cluster does not authenticate callers'
+      : `${identity}: ${roles.join(', ') || 'no roles'}`;
+  run.print({ identity, roles, mode: modeText(mode), problem }, `${who}\n${modeSentence(mode)}\n`);
+  const isTokenRejected = run.client.token !== undefined && problem !== '';
+  return isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
 function addModeCommand(access: Command, context: CommandContext): void {
@@ -114,8 +95,10 @@ function addModeCommand(access: Command, context: CommandContext): void {
           return mode;
         },
       ),
-  ).action((mode: AccessMode, flags: ConnectionFlags) =>
-    changeAccess(context, flags, { $case: 'mode', value: mode }, modeSentence(mode)),
+  ).action(
+    clientAction(context, (run, mode: AccessMode) =>
+      changeAccess(run, { $case: 'mode', value: mode }, modeSentence(mode)),
+    ),
   );
 }
 
@@ -137,29 +120,27 @@ function addRoleCommand(access: Command, context: CommandContext): void {
         [],
       )
       .option('--delete', 'delete the role'),
-  ).action((name: string, flags: RoleFlags) => {
-    if (flags.delete === true)
-      return changeAccess(
-        context,
-        flags,
-        { $case: 'deleteRole', value: name },
-        `there is no role ${name} any more`,
-      );
-    return applyChange(context, flags, async (client) => {
-      if (flags.allow.length === 0) throw new UsageError('a role needs --allow, as --allow read,write:carts');
-      const grants = flags.allow.map(parseGrant);
-      const current = (await currentAccess(client)).roles.find((role) => role.name === name);
-      const buckets = grants.map(({ bucket }) => bucket);
-      return {
-        change: { $case: 'role', value: { name, grants } },
-        done: `role ${name}: ${flags.allow.join(' ')}`,
-        warnings: [
-          ...removalWarnings(`role ${name}`, current?.grants.map(grantText) ?? [], grants.map(grantText)),
-          ...grants.flatMap(wildcardWarnings),
-          ...(await missingBucketWarnings(client, buckets)),
-        ],
-      };
-    });
+  ).action(clientAction(context, setRole));
+}
+
+function setRole(run: CommandRun<RoleFlags>, name: string): Promise<void> {
+  const { client, flags } = run;
+  if (flags.delete === true)
+    return changeAccess(run, { $case: 'deleteRole', value: name }, `there is no role ${name} any more`);
+  return applyChange(run, async () => {
+    if (flags.allow.length === 0) throw new UsageError('a role needs --allow, as --allow read,write:carts');
+    const grants = flags.allow.map(parseGrant);
+    const current = (await currentAccess(client)).roles.find((role) => role.name === name);
+    const buckets = grants.map(({ bucket }) => bucket);
+    return {
+      change: { $case: 'role', value: { name, grants } },
+      done: `role ${name}: ${flags.allow.join(' ')}`,
+      warnings: [
+        ...removalWarnings(`role ${name}`, current?.grants.map(grantText) ?? [], grants.map(grantText)),
+        ...grants.flatMap(wildcardWarnings),
+        ...(await missingBucketWarnings(client, buckets)),
+      ],
+    };
   });
 }
 
@@ -186,23 +167,28 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
         new Option('--clear-certificates', 'remove all its certificate names').conflicts('certificate'),
       )
       .option('--delete', 'delete the identity and its tokens'),
-  ).action((name: string, flags: IdentityFlags) => {
-    if (flags.delete === true) {
-      const done = `there is no identity ${name} any more`;
-      return changeAccess(context, flags, { $case: 'deleteIdentity', value: name }, done);
-    }
-    return applyChange(context, flags, async (client) => {
-      const { identities, mapNumber } = await currentAccess(client);
-      const current = identities.find((identity) => identity.name === name);
-      const value = updatedIdentity(name, current, flags);
-      const limits = value.quota === undefined ? '' : `; ${quotaText(value.quota)}`;
-      return {
-        change: { $case: 'identity', value },
-        ifMapNumber: mapNumber,
-        done: `identity ${name}: ${value.roles.join(', ') || 'no roles'}${limits}`,
-        warnings: removalWarnings(`identity ${name}`, settingsOf(current), settingsOf(value)),
-      };
-    });
+  ).action(clientAction(context, setIdentity));
+}
+
+function setIdentity(run: CommandRun<IdentityFlags>, name: string): Promise<void> {
+  const { client, flags } = run;
+  if (flags.delete === true)
+    return changeAccess(
+      run,
+      { $case: 'deleteIdentity', value: name },
+      `there is no identity ${name} any more`,
+    );
+  return applyChange(run, async () => {
+    const { identities, mapNumber } = await currentAccess(client);
+    const current = identities.find((identity) => identity.name === name);
+    const value = updatedIdentity(name, current, flags);
+    const limits = value.quota === undefined ? '' : `; ${quotaText(value.quota)}`;
+    return {
+      change: { $case: 'identity', value },
+      ifMapNumber: mapNumber,
+      done: `identity ${name}: ${value.roles.join(', ') || 'no roles'}${limits}`,
+      warnings: removalWarnings(`identity ${name}`, settingsOf(current), settingsOf(value)),
+    };
   });
 }
 
@@ -222,20 +208,23 @@ function addQuotaCommand(access: Command, context: CommandContext): void {
         'approximate storage limit, counting each key once; 0 removes the limit',
         wholeNumber(0),
       ),
-  ).action((bucket: string, flags: ConnectionFlags & QuotaOptions) =>
-    applyChange(context, flags, async (client) => {
-      const { bucketQuotas, mapNumber } = await currentAccess(client);
-      const current = bucketQuotas.find((quota) => quota.bucket === bucket);
-      const value = updatedBucketQuota(bucket, current, flags);
-      const limits = quotaText(value.quota, value.storedBytes);
-      return {
-        change: { $case: 'bucketQuota', value },
-        ifMapNumber: mapNumber,
-        done: limits === '' ? `bucket ${bucket} has no quota` : `bucket ${bucket} has its quota: ${limits}`,
-        warnings: limits === '' ? [] : await missingBucketWarnings(client, [bucket]),
-      };
-    }),
-  );
+  ).action(clientAction(context, setQuota));
+}
+
+function setQuota(run: CommandRun<ConnectionFlags & QuotaOptions>, bucket: string): Promise<void> {
+  const { client, flags } = run;
+  return applyChange(run, async () => {
+    const { bucketQuotas, mapNumber } = await currentAccess(client);
+    const current = bucketQuotas.find((quota) => quota.bucket === bucket);
+    const value = updatedBucketQuota(bucket, current, flags);
+    const limits = quotaText(value.quota, value.storedBytes);
+    return {
+      change: { $case: 'bucketQuota', value },
+      ifMapNumber: mapNumber,
+      done: limits === '' ? `bucket ${bucket} has no quota` : `bucket ${bucket} has its quota: ${limits}`,
+      warnings: limits === '' ? [] : await missingBucketWarnings(client, [bucket]),
+    };
+  });
 }
 
 function addQuotaOptions(command: Command): Command {
@@ -255,7 +244,7 @@ function addQuotaOptions(command: Command): Command {
 }
 
 function currentAccess(client: ClusterClient): Promise<GetAccessResponse> {
-  return client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
+  return client.query(AccessServiceDefinition, 'getAccess', {});
 }
 
 function settingsOf(identity: Identity | undefined): readonly string[] {
@@ -286,7 +275,7 @@ async function missingBucketWarnings(client: ClusterClient, names: readonly stri
   const warnings: string[] = [];
   for (const name of new Set(names.filter(isBucketName))) {
     try {
-      await client.read((node) => node.call(BucketServiceDefinition, 'getBucket', { name }));
+      await client.query(BucketServiceDefinition, 'getBucket', { name });
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
       // Any other failure that matters also fails the change itself.
@@ -309,53 +298,24 @@ interface PreparedChange {
 }
 
 /** Makes one change, and prints `done`. The change is safe to retry if its outcome is unknown. */
-export function changeAccess(
-  context: CommandContext,
-  flags: ConnectionFlags,
-  change: Change | (() => Change),
-  done: string,
-): Promise<void> {
-  return applyChange(context, flags, async () => ({
-    change: typeof change === 'function' ? change() : change,
-    done,
-  }));
-}
-
-function applyChange(
-  context: CommandContext,
-  flags: ConnectionFlags,
-  prepare: (client: ClusterClient) => Promise<PreparedChange>,
-): Promise<void> {
-  const { terminal } = context;
-  return runClientCommand(
-    context,
-    flags,
-    async (client) => {
-      const { done, warnings = [], mapNumber } = await sendChange(client, prepare);
-      terminal.out(flags.json === true ? `${JSON.stringify({ mapNumber })}\n` : `${done}\n`);
-      for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
-      return { exit: CLIENT_EXIT.ok };
-    },
-    { whenUnknown: `look whether it has happened (${clusterCommand(flags, 'access')}), or do it again` },
-  );
+export function changeAccess(run: CommandRun, change: Change, done: string): Promise<void> {
+  return applyChange(run, async () => ({ change, done }));
 }
 
 const attemptsMax = 20;
 
 /** Prepares the change again if another one came first, so that it never restores a setting that was just removed. */
-async function sendChange(
-  client: ClusterClient,
-  prepare: (client: ClusterClient) => Promise<PreparedChange>,
-): Promise<PreparedChange & { readonly mapNumber: number }> {
+async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChange>): Promise<void> {
+  const { client, flags, terminal } = run;
+  run.whenUnknown = `look whether it has happened (${clusterCommand(flags, 'access')}), or do it again`;
   for (let attempt = 1; ; attempt++) {
-    const prepared = await prepare(client);
-    const { change, ifMapNumber } = prepared;
+    const { change, ifMapNumber, done, warnings = [] } = await prepare();
     const request = { changes: [{ change }], ifMapNumber };
     try {
-      const { mapNumber } = await client.write((node) =>
-        node.call(AccessServiceDefinition, 'changeAccess', request),
-      );
-      return { ...prepared, mapNumber };
+      const { mapNumber } = await client.mutate(AccessServiceDefinition, 'changeAccess', request);
+      run.print({ mapNumber }, `${done}\n`);
+      for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
+      return;
     } catch (error) {
       const isRejected = error instanceof CallFailure && error.code === 'FAILED_PRECONDITION';
       if (!isRejected || ifMapNumber === undefined || attempt === attemptsMax) throw error;

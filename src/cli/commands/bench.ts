@@ -6,6 +6,7 @@ import { type LoadResult, runLoad } from '../client/load-run.ts';
 import {
   addConnectionOptions,
   type ConnectionFlags,
+  durabilityOption,
   LEVEL_NAMES,
   levelOption,
   parseCount,
@@ -18,7 +19,7 @@ import { CLIENT_EXIT } from '../exit-code.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
 import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface BenchFlags extends ConnectionFlags, StrengthFlags {
   readonly bucket: string;
@@ -38,7 +39,6 @@ const DURATION_MS_MAX = 3_600_000;
 
 /** Adds the command to `program`. */
 export function addBenchCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     program
       .command('bench')
@@ -63,53 +63,37 @@ export function addBenchCommand(program: Command, context: CommandContext): void
     .option('--pipeline', 'use one stream per endpoint instead of one call per operation')
     .addOption(levelOption("consistency level (default: the bucket's setting)", LEVEL_NAMES))
     .addOption(replicasOption())
-    .addOption(
-      new Option('--durability <mode>', "durability of the puts (default: the bucket's setting)").choices([
-        'buffered',
-        'sync-one',
-        'sync-quorum',
-      ]),
-    )
-    .action(async (flags: BenchFlags) => {
-      await runClientCommand(context, flags, async (client) => {
-        const durationMs = parseDurationMs(flags.duration, '--duration');
-        if (durationMs > DURATION_MS_MAX) throw new UsageError('--duration is above 1h');
-        if (flags.valueBytes > VALUE_BYTES_MAX)
-          throw new UsageError(`--value-bytes is above ${VALUE_BYTES_MAX}`);
-        if (flags.concurrency > CONCURRENCY_MAX)
-          throw new UsageError(`--concurrency is above ${CONCURRENCY_MAX}`);
-        const operations =
-          flags.operation === 'both' ? (['put', 'get'] as const) : ([flags.operation] as const);
-        if (flags.level === 'any' && operations.some((one) => one === 'get')) {
-          throw new UsageError('--level any is for writes only: add --operation put');
-        }
-        const strength = { ...flags, base64: false, hex: false, context: '' };
-        const results: LoadResult[] = [];
-        for (const operation of operations) {
-          const readOptions = operation === 'get' ? readOptionsOf(strength) : ReadOptions.create();
-          // Without a request id, because writes with the same id count as one.
-          const writeOptions =
-            operation === 'put'
-              ? { ...writeOptionsOf(strength), requestId: new Uint8Array() }
-              : WriteOptions.create();
-          const { concurrency, keys, valueBytes, bucket } = flags;
-          const plan = {
-            operation,
-            durationMs,
-            concurrency,
-            keys,
-            valueBytes,
-            bucket,
-            readOptions,
-            writeOptions,
-          };
-          results.push(await runLoad(client, { ...plan, pipeline: flags.pipeline === true }));
-        }
-        terminal.out(flags.json === true ? `${JSON.stringify({ results })}\n` : benchText(results, flags));
-        const failed = results.some((result) => Object.keys(result.failures).length > 0);
-        return { exit: failed ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
-      });
-    });
+    .addOption(durabilityOption("durability of the puts (default: the bucket's setting)"))
+    .action(clientAction(context, bench));
+}
+
+async function bench(run: CommandRun<BenchFlags>): Promise<number> {
+  const { client, flags } = run;
+  const durationMs = parseDurationMs(flags.duration, '--duration');
+  if (durationMs > DURATION_MS_MAX) throw new UsageError('--duration is above 1h');
+  if (flags.valueBytes > VALUE_BYTES_MAX) throw new UsageError(`--value-bytes is above ${VALUE_BYTES_MAX}`);
+  if (flags.concurrency > CONCURRENCY_MAX) throw new UsageError(`--concurrency is above ${CONCURRENCY_MAX}`);
+  const operations = flags.operation === 'both' ? (['put', 'get'] as const) : ([flags.operation] as const);
+  if (flags.level === 'any' && operations.some((one) => one === 'get')) {
+    throw new UsageError('--level any is for writes only: add --operation put');
+  }
+  const strength = { ...flags, base64: false, hex: false, context: '' };
+  const results: LoadResult[] = [];
+  for (const operation of operations) {
+    const readOptions = operation === 'get' ? readOptionsOf(strength) : ReadOptions.create();
+    // Without a request id, because writes with the same id count as one.
+    const writeOptions =
+      operation === 'put'
+        ? { ...writeOptionsOf(strength), requestId: new Uint8Array() }
+        : WriteOptions.create();
+    const pipeline = flags.pipeline === true;
+    results.push(
+      await runLoad(client, { ...flags, operation, durationMs, readOptions, writeOptions, pipeline }),
+    );
+  }
+  run.print({ results }, benchText(results, flags));
+  const failed = results.some((result) => Object.keys(result.failures).length > 0);
+  return failed ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
 function benchText(results: readonly LoadResult[], flags: BenchFlags): string {

@@ -1,13 +1,24 @@
-/** `kindred bucket`: creates buckets and changes them while the cluster runs. */
+/** `kindred buckets` and `kindred bucket`: list buckets, and create and change them while the cluster runs. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Bucket, BucketServiceDefinition, conflictPolicyToJSON } from '../../gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
+import {
+  blindWriteToJSON,
+  consistencyLevelToJSON,
+  durabilityToJSON,
+  handoffToJSON,
+} from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import { bytesText } from '../output/bytes-text.ts';
 import { tellMap, watchToEnd } from '../output/change-progress.ts';
+import { durationMsOf, formatDurationMs } from '../output/duration-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
-import { UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { plainTable } from '../output/table.ts';
+import { lineColumns, UsageError } from '../output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface SettingFlags extends ConnectionFlags {
   readonly set: Readonly<Record<string, string>>;
@@ -18,59 +29,29 @@ interface UpdateFlags extends SettingFlags {
   readonly watch?: boolean;
 }
 
-/** Adds the command to `program`. */
-export function addBucketCommand(program: Command, context: CommandContext): void {
+/**
+ * A page has 1,000 buckets, and a configuration has no more than that. A server that sends more pages than these would never end.
+ */
+const PAGES_MAX = 10;
+
+/** Adds both commands to `program`. */
+export function addBucketCommands(program: Command, context: CommandContext): void {
+  addConnectionOptions(program.command('buckets').description('list all buckets and their settings')).action(
+    clientAction(context, listBuckets),
+  );
   const bucket = program
     .command('bucket')
     .description('create, update or delete a bucket while the cluster runs');
-  addCreateCommand(bucket, context);
-  addUpdateCommand(bucket, context);
-  addDeleteCommand(bucket, context);
-}
-
-function addCreateCommand(bucket: Command, context: CommandContext): void {
-  const { terminal } = context;
   addSettingOptions(bucket, 'create', 'create a bucket that is ready to use immediately').action(
-    async (name: string, flags: SettingFlags) => {
-      await changeBucket(context, flags, async (client) => {
-        const { mapNumber } = await client.write((node) =>
-          node.call(ClusterServiceDefinition, 'createBucket', { name, settings: settingsOf(flags) }),
-        );
-        terminal.out(
-          flags.json === true ? `${JSON.stringify({ mapNumber })}\n` : `bucket ${name} can be used\n`,
-        );
-        return { exit: CLIENT_EXIT.ok };
-      });
-    },
+    clientAction(context, createBucket),
   );
-}
-
-function addUpdateCommand(bucket: Command, context: CommandContext): void {
-  const { terminal } = context;
   addSettingOptions(bucket, 'update', 'change the settings of a bucket')
     .addHelpText(
       'after',
       '\nTo reset a setting to its default, leave the value empty, as in "--set ttl_ms=".',
     )
     .option('-w, --watch', 'show progress until all keys have the new number of replicas')
-    .action(async (name: string, flags: UpdateFlags) => {
-      await changeBucket(context, flags, async (client) => {
-        const { mapNumber, isCopied } = await client.write((node) =>
-          node.call(ClusterServiceDefinition, 'updateBucket', { name, settings: settingsOf(flags) }),
-        );
-        if (isCopied && flags.watch === true)
-          return { exit: await watchToEnd(client, mapNumber, flags, terminal) };
-        if (flags.json === true) terminal.out(`${JSON.stringify({ mapNumber, isCopied })}\n`);
-        else if (isCopied)
-          tellMap(mapNumber, `bucket ${name} gets another number of copies`, flags, terminal);
-        else terminal.out(`bucket ${name} has its new settings\n`);
-        return { exit: CLIENT_EXIT.ok };
-      });
-    });
-}
-
-function addDeleteCommand(bucket: Command, context: CommandContext): void {
-  const { terminal } = context;
+    .action(clientAction(context, updateBucket));
   addConnectionOptions(
     bucket
       .command('delete')
@@ -78,21 +59,44 @@ function addDeleteCommand(bucket: Command, context: CommandContext): void {
       .addHelpText('after', "\nYou can reuse the name after every member has removed the bucket's keys.")
       .argument('<name>', 'bucket to delete; "default" cannot be deleted')
       .option('--confirm <name>', 'name of the bucket again, to confirm the deletion'),
-  ).action(async (name: string, flags: ConnectionFlags & { readonly confirm?: string }) => {
-    await changeBucket(context, flags, async (client) => {
-      if (flags.confirm !== name) {
-        const again = clusterCommand(flags, 'bucket', 'delete', name, '--confirm', name);
-        throw new UsageError(`this deletes all keys of bucket ${name} for good. To do so: ${again}`);
-      }
-      const { mapNumber } = await client.write((node) =>
-        node.call(ClusterServiceDefinition, 'deleteBucket', { name }),
-      );
-      terminal.out(
-        flags.json === true ? `${JSON.stringify({ mapNumber })}\n` : `bucket ${name} is deleted\n`,
-      );
-      return { exit: CLIENT_EXIT.ok };
-    });
+  ).action(clientAction(context, deleteBucket));
+}
+
+async function listBuckets(run: CommandRun): Promise<void> {
+  const buckets = (await allBuckets(run.client)).map(bucketJson);
+  run.print({ buckets }, bucketsText(buckets, lineColumns(run.terminal)));
+}
+
+async function createBucket(run: CommandRun<SettingFlags>, name: string): Promise<void> {
+  run.whenUnknown = unknownAdvice(run);
+  const request = { name, settings: settingsOf(run.flags) };
+  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'createBucket', request);
+  run.print({ mapNumber }, `bucket ${name} can be used\n`);
+}
+
+async function updateBucket(run: CommandRun<UpdateFlags>, name: string): Promise<number> {
+  run.whenUnknown = unknownAdvice(run);
+  const request = { name, settings: settingsOf(run.flags) };
+  const { mapNumber, isCopied } = await run.client.mutate(ClusterServiceDefinition, 'updateBucket', request);
+  if (isCopied && run.flags.watch === true) return await watchToEnd(run, mapNumber);
+  run.print({ mapNumber, isCopied }, () => {
+    if (isCopied) tellMap(run, mapNumber, `bucket ${name} gets another number of copies`);
+    else run.terminal.out(`bucket ${name} has its new settings\n`);
   });
+  return CLIENT_EXIT.ok;
+}
+
+async function deleteBucket(
+  run: CommandRun<ConnectionFlags & { readonly confirm?: string }>,
+  name: string,
+): Promise<void> {
+  run.whenUnknown = unknownAdvice(run);
+  if (run.flags.confirm !== name) {
+    const again = clusterCommand(run.flags, 'bucket', 'delete', name, '--confirm', name);
+    throw new UsageError(`this deletes all keys of bucket ${name} for good. To do so: ${again}`);
+  }
+  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'deleteBucket', { name });
+  run.print({ mapNumber }, `bucket ${name} is deleted\n`);
 }
 
 function addSettingOptions(bucket: Command, verb: string, description: string): Command {
@@ -116,14 +120,8 @@ function addSettingOptions(bucket: Command, verb: string, description: string): 
   );
 }
 
-/** Runs a command that changes a bucket. When nobody knows whether it has, the list of buckets tells. */
-function changeBucket(
-  context: CommandContext,
-  flags: ConnectionFlags,
-  command: Parameters<typeof runClientCommand>[2],
-): Promise<void> {
-  const whenUnknown = `see whether it has happened: ${clusterCommand(flags, 'buckets')}`;
-  return runClientCommand(context, flags, command, { whenUnknown });
+function unknownAdvice({ flags }: CommandRun): string {
+  return `see whether it has happened: ${clusterCommand(flags, 'buckets')}`;
 }
 
 function settingsOf({ set, replication }: SettingFlags): Record<string, string> {
@@ -134,4 +132,70 @@ function collectSetting(text: string, before: SettingFlags['set']): SettingFlags
   const split = text.indexOf('=');
   if (split < 1) throw new InvalidArgumentError('It must be field=value, as ttl_ms=1800000.');
   return { ...before, [text.slice(0, split)]: text.slice(split + 1) };
+}
+
+async function allBuckets(client: ClusterClient): Promise<Bucket[]> {
+  const buckets: Bucket[] = [];
+  let pageToken = '';
+  for (let page = 0; page < PAGES_MAX; page++) {
+    const request = { pageSize: 0, pageToken };
+    const response = await client.query(BucketServiceDefinition, 'listBuckets', request);
+    buckets.push(...response.buckets);
+    pageToken = response.nextPageToken;
+    if (pageToken === '') break;
+  }
+  return buckets;
+}
+
+type BucketReport = ReturnType<typeof bucketJson>;
+
+/** One bucket in JSON answers. */
+function bucketJson(bucket: Bucket) {
+  return {
+    name: bucket.name,
+    replication: bucket.replication,
+    read: word(consistencyLevelToJSON(bucket.defaultRead), 'CONSISTENCY_LEVEL_'),
+    write: word(consistencyLevelToJSON(bucket.defaultWrite), 'CONSISTENCY_LEVEL_'),
+    durability: word(durabilityToJSON(bucket.defaultDurability), 'DURABILITY_'),
+    handoff: word(handoffToJSON(bucket.defaultHandoff), 'HANDOFF_'),
+    conflicts: word(conflictPolicyToJSON(bucket.conflictPolicy), 'CONFLICT_POLICY_'),
+    blindWrites: word(blindWriteToJSON(bucket.defaultBlindWrite), 'BLIND_WRITE_'),
+    ttlMs: durationMsOf(bucket.defaultTtl) ?? null,
+    warnSiblings: bucket.warnSiblings,
+    maxSiblings: bucket.maxSiblings,
+    maxValueBytes: bucket.maxValueBytes,
+  };
+}
+
+/** `local-quorum`, as options of the command line say it. */
+function word(constant: string, prefix: string): string {
+  return constant.replace(prefix, '').replaceAll('_', '-').toLowerCase();
+}
+
+function bucketsText(buckets: readonly BucketReport[], columns: number): string {
+  const head = [
+    'bucket',
+    'N',
+    'read',
+    'write',
+    'durability',
+    'hand-off',
+    'conflicts',
+    'blind',
+    'expire',
+    'value up to',
+  ];
+  const rows = buckets.map((bucket) => [
+    bucket.name,
+    String(bucket.replication),
+    bucket.read,
+    bucket.write,
+    bucket.durability,
+    bucket.handoff,
+    bucket.conflicts,
+    bucket.blindWrites,
+    bucket.ttlMs === null ? 'never' : formatDurationMs(bucket.ttlMs),
+    bytesText(bucket.maxValueBytes),
+  ]);
+  return plainTable(head, rows, columns);
 }

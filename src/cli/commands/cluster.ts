@@ -2,7 +2,6 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import type { ClusterClient } from '../client/client.ts';
 import { livenessOfMembers } from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
@@ -17,7 +16,7 @@ import {
 import { clusterCommand } from '../output/suggested-command.ts';
 import { lineColumns, printData, UsageError } from '../output/terminal.ts';
 import { askClusterStatus } from '../output/watch-change.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 type Pair = readonly [id: string, value: string];
 
@@ -57,7 +56,6 @@ export function addClusterCommand(program: Command, context: CommandContext): vo
 }
 
 function addPlanCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('plan')
@@ -71,84 +69,71 @@ function addPlanCommand(cluster: Command, context: CommandContext): void {
       )
       .addOption(pairOption('--zone <id=zone>', 'move a member to another zone'))
       .addOption(listOption('--lost <id>', 'declare a leaving member permanently lost, along with its data')),
-  ).action(async (flags: PlanFlags) => {
-    await runClientCommand(context, flags, async (client) => {
-      const request = planRequest(flags);
-      const { plan } = await client.read((node) =>
-        node.call(ClusterServiceDefinition, 'planChange', request),
-      );
-      if (plan === undefined) throw new Error('assertion failed: a plan was answered');
-      if (flags.json === true) terminal.out(`${JSON.stringify({ plan: planJson(plan) })}\n`);
-      else {
-        terminal.out(planText(plan, lineColumns(terminal)));
-        terminal.err(`To begin: ${clusterCommand(flags, 'cluster', 'apply', plan.id, '--watch')}\n`);
-      }
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, planChange));
+}
+
+async function planChange(run: CommandRun<PlanFlags>): Promise<void> {
+  const { plan } = await run.client.query(ClusterServiceDefinition, 'planChange', planRequest(run.flags));
+  if (plan === undefined) throw new Error('assertion failed: a plan was answered');
+  run.print({ plan: planJson(plan) }, planText(plan, lineColumns(run.terminal)));
+  run.note(`To begin: ${clusterCommand(run.flags, 'cluster', 'apply', plan.id, '--watch')}`);
 }
 
 function addApplyCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('apply')
       .description('start a planned membership change, which continues in the background')
       .argument('<plan>', 'plan ID from "kindred cluster plan"')
       .option('-w, --watch', 'show progress until the change finishes; Ctrl-C does not stop the change'),
-  ).action(async (planId: string, flags: WatchFlags) => {
-    await changeCluster(context, flags, async (client) => {
-      const { mapNumber } = await client.write((node) =>
-        node.call(ClusterServiceDefinition, 'applyChange', { planId }),
-      );
-      if (flags.watch === true) return { exit: await watchToEnd(client, mapNumber, flags, terminal) };
-      tellMap(mapNumber, 'the change has begun', flags, terminal);
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, applyChange));
+}
+
+async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise<number> {
+  run.whenUnknown = unknownAdvice(run);
+  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'applyChange', { planId });
+  if (run.flags.watch === true) return await watchToEnd(run, mapNumber);
+  tellMap(run, mapNumber, 'the change has begun');
+  return CLIENT_EXIT.ok;
 }
 
 function addStatusCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('status')
       .description('show the members, the nodes waiting to join, and the progress of a change')
       .option('-w, --watch', 'show progress until the current change finishes'),
-  ).action(async (flags: WatchFlags) => {
-    await runClientCommand(context, flags, async (client) => {
-      if (flags.watch === true) return { exit: await watchToEnd(client, 0, flags, terminal) };
-      const [status, liveness] = await Promise.all([askClusterStatus(client), livenessOfMembers(client)]);
-      terminal.out(
-        flags.json === true
-          ? `${JSON.stringify(clusterStatusJson(status, liveness))}\n`
-          : clusterStatusText(status, liveness, flags, lineColumns(terminal)),
-      );
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, showStatus));
+}
+
+async function showStatus(run: CommandRun<WatchFlags>): Promise<number> {
+  const { client, flags, terminal } = run;
+  if (flags.watch === true) return await watchToEnd(run, 0);
+  const [status, liveness] = await Promise.all([askClusterStatus(client), livenessOfMembers(client)]);
+  run.print(
+    clusterStatusJson(status, liveness),
+    clusterStatusText(status, liveness, flags, lineColumns(terminal)),
+  );
+  return CLIENT_EXIT.ok;
 }
 
 function addAbortCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('abort')
       .description('abort the current membership change and keep the existing replicas')
       .addOption(listOption('--lost <id>', 'a joining node that is permanently lost; repeatable')),
-  ).action(async (flags: ConnectionFlags & { readonly lost: readonly string[] }) => {
-    await changeCluster(context, flags, async (client) => {
-      const { mapNumber } = await client.write((node) =>
-        node.call(ClusterServiceDefinition, 'abortChange', { lost: [...flags.lost] }),
-      );
-      tellMap(mapNumber, 'the change is being taken back', flags, terminal);
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, abortChange));
+}
+
+async function abortChange(run: CommandRun<Omit<RecoverFlags, 'confirm'>>): Promise<void> {
+  run.whenUnknown = unknownAdvice(run);
+  const request = { lost: [...run.flags.lost] };
+  const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'abortChange', request);
+  tellMap(run, mapNumber, 'the change is being taken back');
 }
 
 function addRecoverCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('recover')
@@ -159,43 +144,37 @@ function addRecoverCommand(cluster: Command, context: CommandContext): void {
         'name of the cluster, to confirm that you are giving up the data of the lost members',
         '',
       ),
-  ).action(async (flags: RecoverFlags) => {
-    await changeCluster(context, flags, async (client) => {
-      const { lost, confirm } = flags;
-      const recovered = await client.write((node) =>
-        node.call(ClusterServiceDefinition, 'recoverCluster', { lost: [...lost], confirm }),
-      );
-      if (flags.json === true) terminal.out(`${JSON.stringify(recovered)}\n`);
-      else {
-        terminal.out(recoveredText(recovered));
-        const plan = clusterCommand(flags, 'cluster', 'plan', '--lost', lost.join());
-        const replaced = lost.map((id) => ` --replace ${id}=NEW`).join('');
-        if (lost.length > 0) terminal.err(`Then start new nodes in their place, and: ${plan}${replaced}\n`);
-      }
-      return { exit: CLIENT_EXIT.ok };
-    });
+  ).action(clientAction(context, recoverCluster));
+}
+
+async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {
+  const { lost, confirm } = run.flags;
+  run.whenUnknown = unknownAdvice(run);
+  const recovered = await run.client.mutate(ClusterServiceDefinition, 'recoverCluster', {
+    lost: [...lost],
+    confirm,
   });
+  run.print(recovered, recoveredText(recovered));
+  const plan = clusterCommand(run.flags, 'cluster', 'plan', '--lost', lost.join());
+  const replaced = lost.map((id) => ` --replace ${id}=NEW`).join('');
+  if (lost.length > 0) run.note(`Then start new nodes in their place, and: ${plan}${replaced}`);
 }
 
 function addExportCommand(cluster: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     cluster
       .command('export')
       .description(
         'print the current members and buckets as a YAML configuration file, or as JSON with --json',
       ),
-  ).action(async (flags: ConnectionFlags) => {
-    await runClientCommand(context, flags, async (client) => {
-      const { configuration } = await client.read((node) =>
-        node.call(ClusterServiceDefinition, 'exportConfiguration', {}),
-      );
-      // Loaded only here, because it takes its time.
-      const { stringify } = await import('yaml');
-      printData(terminal, flags.json === true ? `${configuration}\n` : stringify(JSON.parse(configuration)));
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, exportConfiguration));
+}
+
+async function exportConfiguration({ client, flags, terminal }: CommandRun): Promise<void> {
+  const { configuration } = await client.query(ClusterServiceDefinition, 'exportConfiguration', {});
+  // Loaded only here, because it takes its time.
+  const { stringify } = await import('yaml');
+  printData(terminal, flags.json === true ? `${configuration}\n` : stringify(JSON.parse(configuration)));
 }
 
 /** Takes ids one by one, or separated by commas. */
@@ -242,12 +221,6 @@ function weightOf(id: string, text: string): number {
   return weight;
 }
 
-/** Runs a command that changes the cluster. When nobody knows whether it has, the status tells. */
-function changeCluster(
-  context: CommandContext,
-  flags: ConnectionFlags,
-  command: (client: ClusterClient) => Promise<{ readonly exit: number }>,
-): Promise<void> {
-  const whenUnknown = `see whether the change has begun: ${clusterCommand(flags, 'cluster', 'status')}`;
-  return runClientCommand(context, flags, command, { whenUnknown });
+function unknownAdvice({ flags }: CommandRun): string {
+  return `see whether the change has begun: ${clusterCommand(flags, 'cluster', 'status')}`;
 }

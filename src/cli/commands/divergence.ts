@@ -1,16 +1,22 @@
 /** `kindred divergence`: takes a sample of every node's keys, and says for how many of them the replicas differ now. */
 
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import {
   DiagnosticServiceDefinition,
   type MeasureDivergenceResponse,
 } from '../../gen/kindred/v1/diagnostic.ts';
-import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
+import {
+  addNodeOption,
+  askNodes,
+  clusterNodes,
+  failureLines,
+  type NodeResponse,
+} from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { formatDurationMs } from '../output/duration-text.ts';
+import { durationMsOf, formatDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface DivergenceFlags extends ConnectionFlags {
   readonly node?: string;
@@ -21,7 +27,6 @@ const sampleDefault = 1_000;
 
 /** Adds the command to `program`. */
 export function addDivergenceCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addNodeOption(
     addConnectionOptions(
       program
@@ -34,32 +39,26 @@ export function addDivergenceCommand(program: Command, context: CommandContext):
         .argument('[bucket]', 'bucket to sample (default: all)'),
     ),
   )
-    .addOption(
-      new Option('--sample <keys>', 'number of keys to sample on each node, up to 10000')
-        .argParser(parseSample)
-        .default(sampleDefault),
+    .option(
+      '--sample <keys>',
+      'number of keys to sample on each node, up to 10000',
+      parseSample,
+      sampleDefault,
     )
-    .action(async (bucket: string | undefined, flags: DivergenceFlags) => {
-      await runClientCommand(context, flags, async (client) => {
-        const nodes = await clusterNodes(client, flags.node);
-        const request = { bucket: bucket ?? '', sampleKeys: flags.sample };
-        const responses = await askNodes(client, nodes, (node) =>
-          node.call(DiagnosticServiceDefinition, 'measureDivergence', request),
-        );
-        const wrong = responses.find(
-          (one) => one.kind === 'failure' && one.failure.reason === 'BUCKET_UNKNOWN',
-        );
-        if (wrong?.kind === 'failure') throw wrong.failure;
-        terminal.out(
-          flags.json === true
-            ? `${JSON.stringify({ nodes: responses.map(responseJson) })}\n`
-            : divergenceText(responses),
-        );
-        // A script that waits until no key differs must not stop while some keys could not be compared.
-        const all = responses.every((one) => one.kind === 'answer' && one.response.unknown === 0);
-        return { exit: all ? CLIENT_EXIT.ok : CLIENT_EXIT.failed };
-      });
-    });
+    .action(clientAction(context, measureDivergence));
+}
+
+async function measureDivergence(run: CommandRun<DivergenceFlags>, bucket = ''): Promise<number> {
+  const { client, flags } = run;
+  const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
+    node.call(DiagnosticServiceDefinition, 'measureDivergence', { bucket, sampleKeys: flags.sample }),
+  );
+  for (const one of responses)
+    if (one.kind === 'failure' && one.failure.reason === 'BUCKET_UNKNOWN') throw one.failure;
+  run.print({ nodes: responses.map(responseJson) }, divergenceText(responses));
+  // A script that waits until no key differs must not stop while some keys could not be compared.
+  const all = responses.every((one) => one.kind === 'answer' && one.response.unknown === 0);
+  return all ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 type Responses = readonly NodeResponse<MeasureDivergenceResponse>[];
@@ -68,22 +67,19 @@ function divergenceText(responses: Responses): string {
   const rows = responses.map((one) => {
     if (one.kind === 'failure') return [one.node.id, '-', '-', '-', '-'];
     const { response } = one;
-    const oldest = oldestMs(response);
+    const oldest = durationMsOf(response.oldestDivergence);
     return [
       one.node.id,
       String(response.sampled),
       String(response.divergent),
       String(response.unknown),
-      oldest === null ? '-' : formatDurationMs(oldest),
+      oldest === undefined ? '-' : formatDurationMs(oldest),
     ];
   });
-  const notes = responses.flatMap((one) =>
-    one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
-  );
   return [
     plainTable(['node', 'compared', 'differ', 'unknown', 'oldest write missed'], rows),
     `${summary(responses.flatMap((one) => (one.kind === 'answer' ? [one.response] : [])))}\n`,
-    ...notes,
+    ...failureLines(responses),
   ].join('');
 }
 
@@ -116,15 +112,9 @@ function responseJson(one: Responses[number]) {
     divergent,
     unknown,
     unansweredBy,
-    oldestDivergenceMs: oldestMs(one.response),
+    oldestDivergenceMs: durationMsOf(one.response.oldestDivergence) ?? null,
     error: null,
   };
-}
-
-function oldestMs({ oldestDivergence }: MeasureDivergenceResponse): number | null {
-  return oldestDivergence === undefined
-    ? null
-    : oldestDivergence.seconds * 1_000 + oldestDivergence.nanos / 1e6;
 }
 
 function parseSample(text: string): number {

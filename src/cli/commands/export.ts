@@ -4,13 +4,13 @@ import { rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
-import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
+import { clusterTopology } from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { scanThrough } from '../client/resumed-scan.ts';
+import { resumedScan } from '../client/resumed-stream.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { exportRange } from '../export/export-run.ts';
+import { exportRange } from '../export/export-stream.ts';
 import {
   type Loss,
   type Omission,
@@ -22,11 +22,10 @@ import {
 import { fileOutput, standardOutput } from '../export/record-file.ts';
 import { recordLine } from '../export/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../export/record-lines.ts';
-import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../output/progress-line.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
+import { recordsText } from '../output/progress-line.ts';
+import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface ExportFlags extends ConnectionFlags {
   readonly bucket?: string;
@@ -95,11 +94,7 @@ export function addExportCommand(program: Command, context: CommandContext): voi
     )
     .option('--prefix <text>', 'export only keys that start with this prefix')
     .option('--resume <state>', 'resume an interrupted export, using the state that it printed')
-    .action(async (bucket: string | undefined, flags: ExportFlags) => {
-      await runClientCommand(context, flags, async (client) => ({
-        exit: await runExport(client, bucketOf(bucket, flags), flags, context.terminal),
-      }));
-    });
+    .action(clientAction(context, runExport));
 }
 
 function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string {
@@ -110,20 +105,16 @@ function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string
   return argument ?? bucket ?? 'default';
 }
 
-function plainArguments({ format, base64, onConflict }: ExportFlags): readonly string[] {
+function plainArguments(flags: ExportFlags): readonly string[] {
   return [
-    ...(format === 'records' ? [] : ['--format', format]),
-    ...(base64 === true ? ['--base64'] : []),
-    ...(onConflict === undefined ? [] : ['--on-conflict', onConflict]),
+    ...(flags.format === 'records' ? [] : ['--format', flags.format]),
+    ...optionWords(flags, 'base64', 'onConflict'),
   ];
 }
 
-async function runExport(
-  client: ClusterClient,
-  bucket: string,
-  flags: ExportFlags,
-  terminal: Terminal,
-): Promise<number> {
+async function runExport(run: CommandRun<ExportFlags>, argument: string | undefined): Promise<number> {
+  const { client, flags, terminal } = run;
+  const bucket = bucketOf(argument, flags);
   const { output, json, format, prefix = '' } = flags;
   if (json === true && output === undefined)
     throw new UsageError('--json needs --output, because the export itself goes to standard output');
@@ -134,35 +125,31 @@ async function runExport(
   const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, bucket, flags);
   const file = output === undefined ? standardOutput(terminal) : await fileOutput(output, resumed?.bytes);
   let state: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
-  const interrupt = new Interrupt();
-  const progress = new ProgressLine(terminal, json);
+  const interrupted = run.catchInterrupt();
   let isDone = false;
-  const write = async ({ lines, changes, resumeToken, ...part }: ExportPart): Promise<void> => {
-    if (lines.length > 0) await file.write(`${lines.join('\n')}\n`);
-    state = { ...state, ...changes, token: Buffer.from(resumeToken).toString('base64') };
-    progress.show(() => `${Math.floor(part.progress * 100)} %, ${recordsText(state.records)}`);
-    isDone = part.done;
-  };
-  const warn = (text: string): void => {
-    progress.clear();
-    if (json !== true) terminal.err(`${text}\n`);
-  };
   try {
     if (resumed === undefined)
       await file.write(
         plain === undefined ? `${headerLine(await headerOf(client, bucket))}\n` : plainHeader(plain),
       );
-    if (plain === undefined) await exportRecords(client, state, interrupt.signal, write);
-    else await exportPlain(client, state, { ...plain, flags, signal: interrupt.signal, warn }, write);
+    const parts =
+      plain === undefined
+        ? recordParts(client, state, interrupted)
+        : plainParts(run, state, plain, interrupted);
+    for await (const { lines, changes, resumeToken, progress, done } of parts) {
+      if (lines.length > 0) await file.write(`${lines.join('\n')}\n`);
+      state = { ...state, ...changes, token: Buffer.from(resumeToken).toString('base64') };
+      run.progress.show(() => `${Math.floor(progress * 100)} %, ${recordsText(state.records)}`);
+      isDone = done;
+    }
     if (isDone && plain === undefined) await file.write(`${endLine(state)}\n`);
   } finally {
-    interrupt.release();
-    progress.clear();
+    run.progress.clear();
     state = { ...state, bytes: await file.close() };
     if (!isDone) await tellResume(state, flags, terminal);
   }
   if (!isDone) return CLIENT_EXIT.failed;
-  tellEnd(state, flags, terminal);
+  tellEnd(run, state);
   const { siblings, binary, group } = state.warnings ?? {};
   if (siblings !== undefined) return CLIENT_EXIT.conflict;
   return binary === undefined && group === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
@@ -175,30 +162,25 @@ function requestOf({ bucket, prefix, token }: ExportState): { range: KeyRange; r
   };
 }
 
-async function exportRecords(
+async function* recordParts(
   client: ClusterClient,
   state: ExportState,
   signal: AbortSignal,
-  write: (part: ExportPart) => Promise<void>,
-): Promise<void> {
+): AsyncGenerator<ExportPart> {
   let sum: RecordSum = { records: state.records, crc32: state.crc32 };
   for await (const part of exportRange(client, requestOf(state), signal)) {
     const lines = part.records.map(recordLine);
     for (const line of lines) sum = withRecord(sum, line);
-    await write({ ...part, lines, changes: sum });
+    yield { ...part, lines, changes: sum };
   }
 }
 
-async function exportPlain(
-  client: ClusterClient,
+async function* plainParts(
+  run: CommandRun<ExportFlags>,
   state: ExportState,
-  options: PlainOptions & {
-    readonly flags: ExportFlags;
-    readonly signal: AbortSignal;
-    readonly warn: (text: string) => void;
-  },
-  write: (part: ExportPart) => Promise<void>,
-): Promise<void> {
+  options: PlainOptions,
+  signal: AbortSignal,
+): AsyncGenerator<ExportPart> {
   const request = ScanRequest.create({
     ...requestOf(state),
     content: ScanRequest_Content.CONTENT_VERSIONS,
@@ -206,14 +188,14 @@ async function exportPlain(
       // A bucket may read at ONE by default, but an export must have every acknowledged write.
       strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
       onConflict:
-        options.flags.onConflict === 'latest'
+        run.flags.onConflict === 'latest'
           ? ConflictMode.CONFLICT_MODE_PICK_LATEST
           : ConflictMode.CONFLICT_MODE_RETURN_ALL,
     },
   });
   let { records } = state;
   const warnings = { ...state.warnings };
-  await scanThrough(client, request, options.signal, async ({ rows, resumeToken, progress, done }) => {
+  for await (const { rows, resumeToken, progress, done } of resumedScan(run.client, request, signal)) {
     const lines: string[] = [];
     for (const row of rows) {
       const line = plainLine(row, options);
@@ -221,38 +203,31 @@ async function exportPlain(
       if (reason !== undefined) warnings[reason] = (warnings[reason] ?? 0) + 1;
       if (line.kind === 'line') lines.push(line.text);
       else if ((warnings[line.why] as number) <= omissionsShown)
-        options.warn(`left out ${line.key} (${line.why})`);
+        run.note(`left out ${line.key} (${line.why})`);
     }
     records += lines.length;
     const changes = { records, warnings: { ...warnings } };
-    await write({ lines, changes, resumeToken, progress: progress?.fraction ?? 0, done });
-  });
+    yield { lines, changes, resumeToken, progress: progress?.fraction ?? 0, done };
+  }
 }
 
 async function headerOf(client: ClusterClient, bucket: string): Promise<Parameters<typeof headerLine>[0]> {
   const begun = new Date().toISOString();
-  const { topology } = await client.read((node) =>
-    node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
-  );
+  const topology = await clusterTopology(client);
   return { format: 1, cluster: topology?.clusterId ?? '', bucket, begun };
 }
 
-function tellEnd(
-  { records, bucket, bytes, warnings }: ExportState,
-  flags: ExportFlags,
-  terminal: Terminal,
-): void {
-  if (flags.json === true) {
-    terminal.out(`${JSON.stringify({ bucket, records, file: flags.output, bytes, warnings })}\n`);
-    return;
-  }
-  terminal.err(`exported ${recordsText(records)} of bucket ${bucket}\n`);
+function tellEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warnings }: ExportState): void {
+  const { format, output: file } = run.flags;
+  run.print({ bucket, records, file, bytes, warnings }, () =>
+    run.note(`exported ${recordsText(records)} of bucket ${bucket}`),
+  );
   for (const [reason, count] of Object.entries(warnings ?? {}))
-    terminal.err(
-      `${grouped(count)} ${count === 1 ? 'key was' : 'keys were'} ${PLAIN_WARNINGS[reason as Omission | Loss]}\n`,
+    run.note(
+      `${grouped(count)} ${count === 1 ? 'key was' : 'keys were'} ${PLAIN_WARNINGS[reason as Omission | Loss]}`,
     );
-  if (flags.format === 'records' && /\.csv(\.gz)?$/i.test(flags.output ?? ''))
-    terminal.err(`${flags.output} holds full records as JSON Lines. To write CSV, add --format csv\n`);
+  if (format === 'records' && /\.csv(\.gz)?$/i.test(file ?? ''))
+    run.note(`${file} holds full records as JSON Lines. To write CSV, add --format csv`);
 }
 
 async function tellResume(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
@@ -262,9 +237,12 @@ async function tellResume(state: ExportState, flags: ExportFlags, terminal: Term
     return;
   }
   const text = Buffer.from(JSON.stringify(state)).toString('base64url');
-  const words = ['export', state.bucket, ...(flags.prefix === undefined ? [] : ['--prefix', flags.prefix])];
-  const to = flags.output === undefined ? [] : ['--output', flags.output];
-  const command = clusterCommand(flags, ...words, ...plainArguments(flags), ...to, '--resume', text);
+  const options = [
+    ...optionWords(flags, 'prefix'),
+    ...plainArguments(flags),
+    ...optionWords(flags, 'output'),
+  ];
+  const command = clusterCommand(flags, 'export', state.bucket, ...options, '--resume', text);
   const appended = flags.output === undefined ? ' >> FILE' : '';
   terminal.err(`interrupted after ${recordsText(state.records)}. To resume: ${command}${appended}\n`);
 }

@@ -1,7 +1,6 @@
 /** `kindred get`. */
 
-import type { Command } from 'commander';
-import { Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { type GetResponse, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import {
   addReadOptions,
@@ -24,12 +23,10 @@ import {
 } from '../output/response-text.ts';
 import { keyCommand } from '../output/suggested-command.ts';
 import type { Terminal } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 /** Adds the command to `program`. */
 export function addGetCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
-
   addReadOptions(
     program
       .command('get <key>')
@@ -53,21 +50,22 @@ export function addGetCommand(program: Command, context: CommandContext): void {
       '-v, --verbose',
       'print the content type, metadata, dot, clock, context and read report on standard error',
     )
-    .action(async (keyText: string, flags: ReadFlags & { verbose?: boolean }) => {
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          const key = keyOf(keyText, flags);
-          const request = { key, options: readOptionsOf(flags) };
-          const response = await client.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
-          if (flags.json === true) terminal.out(`${JSON.stringify(getJson(key, response))}\n`);
-          else await printGet(terminal, keyText, flags, response);
-          return { exit: GET_EXIT[stateText(response.state)] };
-        },
-        { key: keyText },
-      );
-    });
+    .action(clientAction(context, get));
+}
+
+type GetFlags = ReadFlags & { readonly verbose?: boolean };
+
+async function get(run: CommandRun<GetFlags>, keyText: string): Promise<number> {
+  const { client, flags, terminal } = run;
+  run.key = keyText;
+  const key = keyOf(keyText, flags);
+  const response = await client.query(KeyValueServiceDefinition, 'get', {
+    key,
+    options: readOptionsOf(flags),
+  });
+  if (flags.json === true) terminal.out(`${JSON.stringify(getJson(key, response))}\n`);
+  else await printGet(terminal, keyText, flags, response);
+  return GET_EXIT[stateText(response.state)];
 }
 
 const GET_EXIT = {
@@ -80,7 +78,7 @@ const GET_EXIT = {
 async function printGet(
   terminal: Terminal,
   keyText: string,
-  flags: ReadFlags & { verbose?: boolean },
+  flags: GetFlags,
   response: GetResponse,
 ): Promise<void> {
   const state = stateText(response.state);

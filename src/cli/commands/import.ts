@@ -4,14 +4,13 @@ import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions, parseCount } from '../client/request-options.ts';
 import { isKindredExport } from '../import/input-format.ts';
 import { type Input, openFile, openStream } from '../import/input-text.ts';
 import { addRowOptions, type ImportFlags, rowArguments } from '../import/row-options.ts';
 import { clusterCommand, shellWord } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 const examples = `
 Examples:
@@ -36,7 +35,8 @@ export function addImportCommand(program: Command, context: CommandContext): voi
     .option('--skip <count>', 'skip this many rows or records, to resume an import', parseCount)
     .option('--incomplete', 'accept a Kindred export that was truncated or edited')
     .addHelpText('after', examples)
-    .action(async (names: string[], flags: ImportFlags) => {
+    .hook('preAction', () => {
+      const flags = command.opts<ImportFlags>();
       if (
         flags.key !== undefined &&
         flags.cert === undefined &&
@@ -46,32 +46,21 @@ export function addImportCommand(program: Command, context: CommandContext): voi
         command.error(
           `error: --key names a TLS private key. To choose the key column, use --key-field ${shellWord(flags.key)}`,
         );
-      const files = names.length === 1 && names[0] === '-' ? [] : names;
-      let result: (() => object | undefined) | undefined;
-      const importing = async (client: ClusterClient): Promise<{ readonly exit: number }> => ({
-        exit: await runImport(client, files, flags, context.terminal, (soFar) => {
-          result = soFar;
-        }),
-      });
-      const whenUnknown = 'resume the import, or run it again';
-      await runClientCommand(context, flags, importing, { whenUnknown, soFar: () => result?.() });
-    });
+    })
+    .action(clientAction(context, runImport));
 }
 
-async function runImport(
-  client: ClusterClient,
-  files: readonly string[],
-  flags: ImportFlags,
-  terminal: Terminal,
-  onBegin: (soFar: () => object | undefined) => void,
-): Promise<number> {
+async function runImport(run: CommandRun<ImportFlags>, names: readonly string[]): Promise<number> {
+  const { flags, terminal } = run;
+  const files = names.length === 1 && names[0] === '-' ? [] : names;
+  run.whenUnknown = 'resume the import, or run it again';
   for (const file of files) await requireFile(file, flags);
   // A fragment of an export may start with anything, so --incomplete skips format detection.
   const opened = flags.incomplete === true ? undefined : await openFirst(files, flags, terminal);
   try {
     if (opened !== undefined && !isKindredExport(opened.first.head)) {
       const { importRows } = await import('../import/import-rows.ts');
-      return await importRows(client, { files, ...opened }, flags, terminal, onBegin);
+      return await importRows(run, { files, ...opened });
     }
     const [option] = rowArguments(flags);
     if (option !== undefined)
@@ -80,7 +69,7 @@ async function runImport(
       );
     const { importRecords } = await import('../import/import-records.ts');
     const piped = files.length === 0 ? opened?.first : undefined;
-    return await importRecords(client, { files, piped }, flags, terminal, onBegin);
+    return await importRecords(run, files, piped);
   } finally {
     opened?.first.close();
   }

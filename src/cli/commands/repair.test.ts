@@ -14,7 +14,10 @@ import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ClusterClient } from '../client/client.ts';
 import type { Terminal } from '../output/terminal.ts';
 import { runKindred } from '../program.ts';
+import { CommandRun } from '../run-command.ts';
 import { type NodeRepair, watchRepair } from './repair.ts';
+
+const watchFlags = { endpoint: [], timeout: '5s' };
 
 /** One node: the repair that it has, how often it was asked, and what it was asked. */
 class ScriptedNode {
@@ -234,8 +237,9 @@ test('an interrupt cancels what was started here, and leaves the others running'
     attached: node === n2,
     error: undefined,
   }));
-  const interrupt = { requested: true, whenRequested: Promise.resolve() };
-  expect(await watchRepair(client, repairs, {}, terminal, { interrupt, lookMs: 1 })).toBe(1);
+  expect(await watchRepair(new CommandRun(client, watchFlags, terminal), repairs, AbortSignal.abort())).toBe(
+    1,
+  );
   client.close();
   expect([n1.cancelled, n2.cancelled]).toEqual([['repair-7'], []]);
   expect(said.out).toMatch(/n1 +repair +cancelled/);
@@ -268,8 +272,9 @@ test('peers that were skipped and nodes that do not exist are failures', async (
     attached: false,
     error: undefined,
   };
-  const interrupt = { requested: false, whenRequested: new Promise<void>(() => {}) };
-  expect(await watchRepair(client, [skipped], {}, terminal, { interrupt, lookMs: 1 })).toBe(1);
+  expect(
+    await watchRepair(new CommandRun(client, watchFlags, terminal), [skipped], new AbortController().signal),
+  ).toBe(1);
   client.close();
   expect(said.out).toMatch(/n1 +repair +done, without n2 /);
   expect(said.out).toContain('n1: 0 keys repaired; not compared with n2\n');

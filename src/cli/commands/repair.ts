@@ -1,5 +1,6 @@
 /** `kindred repair`: has every node compare what it holds with the other replicas, and repair what differs. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
   type LongRunning,
@@ -8,22 +9,16 @@ import {
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
 import type { ClusterClient } from '../client/client.ts';
-import {
-  addNodeOption,
-  askNodes,
-  type ClusterNode,
-  clusterNodes,
-  type NodeResponse,
-} from '../client/cluster-nodes.ts';
+import { addNodeOption, askNode, askNodes, type ClusterNode, clusterNodes } from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { Interrupt } from '../interrupt.ts';
 import { bytesText } from '../output/bytes-text.ts';
+import { percentText } from '../output/progress-line.ts';
 import { timestampText } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, type Terminal, unescaped } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface RepairFlags extends ConnectionFlags {
   readonly dryRun?: boolean;
@@ -38,7 +33,6 @@ const lookMs = 300;
 
 /** Adds the command to `program`. */
 export function addRepairCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   const command = addNodeOption(
     addConnectionOptions(
       program
@@ -66,22 +60,17 @@ export function addRepairCommand(program: Command, context: CommandContext): voi
         "maximum repair bandwidth (default: the nodes' setting)",
       ).argParser(parseRate),
     );
-  command.action(async (bucket: string | undefined, flags: RepairFlags) => {
-    await runClientCommand(context, flags, async (client) => {
-      const nodes = await clusterNodes(client, flags.node);
-      if (flags.cancel === true) return { exit: await cancelAll(client, nodes, flags, terminal) };
-      const started = await start(client, nodes, bucket ?? '', flags);
-      // The counts are the whole purpose of a dry run, so wait for them.
-      if (flags.watch !== true && flags.dryRun !== true)
-        return { exit: tellStarted(started, flags, terminal) };
-      const interrupt = new Interrupt();
-      try {
-        return { exit: await watchRepair(client, started, flags, terminal, { interrupt, lookMs }) };
-      } finally {
-        interrupt.release();
-      }
-    });
-  });
+  command.action(clientAction(context, repair));
+}
+
+async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number> {
+  const { client, flags } = run;
+  const nodes = await clusterNodes(client, flags.node);
+  if (flags.cancel === true) return await cancelAll(run, nodes);
+  const started = await start(client, nodes, bucket, flags);
+  // The counts are the whole purpose of a dry run, so wait for them.
+  if (flags.watch !== true && flags.dryRun !== true) return tellStarted(run, started);
+  return await watchRepair(run, started, run.catchInterrupt());
 }
 
 /** A repair on one node. `attached`: it was running before this command. */
@@ -108,9 +97,10 @@ async function start(
     node.call(OperationServiceDefinition, 'startRepair', request),
   );
   // Every node refuses a wrong command, so one refusal says all.
-  const rejected = responses.find((one) => one.kind === 'failure' && isOfTheCommand(one));
-  if (rejected?.kind === 'failure') throw rejected.failure;
-  const running = await Promise.all(
+  for (const one of responses)
+    if (one.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(one.failure.reason))
+      throw one.failure;
+  return await Promise.all(
     responses.map(async (one): Promise<NodeRepair> => {
       const { node } = one;
       if (one.kind === 'answer') {
@@ -119,11 +109,11 @@ async function start(
       const error = one.failure.message;
       if (one.failure.code !== 'FAILED_PRECONDITION')
         return { node, operation: undefined, attached: false, error };
-      const [listed] = await askNodes(client, [node], (node) =>
+      const listed = await askNode(client, node, (node) =>
         node.call(OperationServiceDefinition, 'listOperations', { runningOnly: true }),
       );
       const already =
-        listed?.kind === 'answer'
+        listed.kind === 'answer'
           ? listed.response.operations.find(({ kind }) => kind === 'repair')
           : undefined;
       // Waits only for a repair of the same kind: a dry run repairs nothing, and a repair of one bucket leaves out the others.
@@ -133,16 +123,10 @@ async function start(
       return { node, operation: already, attached: true, error: undefined };
     }),
   );
-  return running;
 }
 
-function isOfTheCommand(response: NodeResponse<unknown>): boolean {
-  return (
-    response.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(response.failure.reason)
-  );
-}
-
-function tellStarted(repairs: readonly NodeRepair[], flags: RepairFlags, terminal: Terminal): number {
+function tellStarted(run: CommandRun, repairs: readonly NodeRepair[]): number {
+  const { flags, terminal } = run;
   if (flags.json === true) terminal.out(`${JSON.stringify({ repairs: repairs.map(repairJson) })}\n`);
   else {
     for (const { node, operation, attached, error } of repairs) {
@@ -161,40 +145,30 @@ function tellStarted(repairs: readonly NodeRepair[], flags: RepairFlags, termina
 
 /** Shows how far the repairs are until all have ended. An interrupt cancels those that were started here. */
 export async function watchRepair(
-  client: ClusterClient,
+  run: CommandRun,
   started: readonly NodeRepair[],
-  flags: Pick<RepairFlags, 'json'>,
-  terminal: Terminal,
-  {
-    interrupt,
-    lookMs,
-  }: { readonly interrupt: Pick<Interrupt, 'requested' | 'whenRequested'>; readonly lookMs: number },
+  interrupted: AbortSignal,
 ): Promise<number> {
+  const { client, flags, terminal } = run;
   const showsProgress = terminal.errIsTerminal && flags.json !== true;
   let repairs = started;
   let cancelled = false;
   let shown = 0;
   while (repairs.some(isRunning)) {
-    if (interrupt.requested && !cancelled) {
+    if (interrupted.aborted && !cancelled) {
       cancelled = true;
-      await cancel(
-        client,
-        repairs.filter((one) => isRunning(one) && !one.attached),
-      );
+      const own = repairs.filter((one) => isRunning(one) && !one.attached);
+      await Promise.all(own.map((one) => askOperation(client, one, 'cancelOperation')));
       repairs = repairs.map((one) =>
         one.attached && isRunning(one) ? { ...one, error: 'left running' } : one,
       );
     }
     if (showsProgress) shown = progress(repairs, shown, terminal);
-    await Promise.race([
-      new Promise((resolve) => setTimeout(resolve, lookMs)),
-      ...(cancelled ? [] : [interrupt.whenRequested]),
-    ]);
+    await sleep(lookMs, undefined, cancelled ? {} : { signal: interrupted }).catch(() => {});
     repairs = await Promise.all(repairs.map((one) => look(client, one)));
   }
   if (showsProgress) progress(repairs, shown, terminal, true);
-  if (flags.json === true) terminal.out(`${JSON.stringify({ repairs: repairs.map(repairJson) })}\n`);
-  else terminal.out(repairTable(repairs, lineColumns(terminal)));
+  run.print({ repairs: repairs.map(repairJson) }, repairTable(repairs, lineColumns(terminal)));
   return repairs.every(endedWell) ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
@@ -211,29 +185,24 @@ function endedWell({ operation, error }: NodeRepair): boolean {
 
 async function look(client: ClusterClient, repair: NodeRepair): Promise<NodeRepair> {
   if (!isRunning(repair)) return repair;
-  const id = repair.operation?.id ?? '';
-  const [response] = await askNodes(client, [repair.node], (node) =>
-    node.call(OperationServiceDefinition, 'getOperation', { id }),
-  );
-  if (response?.kind === 'answer') return { ...repair, operation: response.response.operation };
-  return { ...repair, error: response?.failure.message ?? 'no answer' };
+  const response = await askOperation(client, repair, 'getOperation');
+  if (response.kind === 'answer') return { ...repair, operation: response.response.operation };
+  return { ...repair, error: response.failure.message };
 }
 
-async function cancel(client: ClusterClient, repairs: readonly NodeRepair[]): Promise<void> {
-  await Promise.all(
-    repairs.map(({ node, operation }) =>
-      askNodes(client, [node], (one) =>
-        one.call(OperationServiceDefinition, 'cancelOperation', { id: operation?.id ?? '' }),
-      ),
-    ),
+function askOperation(
+  client: ClusterClient,
+  { node, operation }: NodeRepair,
+  method: 'getOperation' | 'cancelOperation',
+) {
+  return askNode(client, node, (one) =>
+    one.call(OperationServiceDefinition, method, { id: operation?.id ?? '' }),
   );
 }
 
 async function cancelAll(
-  client: ClusterClient,
+  { client, flags, terminal }: CommandRun,
   nodes: readonly ClusterNode[],
-  flags: RepairFlags,
-  terminal: Terminal,
 ): Promise<number> {
   const responses = await askNodes(client, nodes, async (node) => {
     const { operations } = await node.call(OperationServiceDefinition, 'listOperations', {
@@ -277,8 +246,7 @@ function progressLine({ node, operation, error }: NodeRepair): string {
   if (operation === undefined || error !== undefined) return `${node.id}  ${error}`;
   const full = Math.round(operation.progress * barLength);
   const bar = '#'.repeat(full) + '.'.repeat(barLength - full);
-  const percent = `${Math.floor(operation.progress * 100)} %`.padStart(5);
-  return `${node.id}  ${bar} ${percent}  ${stateText(operation)}: ${operation.detail}`;
+  return `${node.id}  ${bar} ${percentText(operation.progress)}  ${stateText(operation)}: ${operation.detail}`;
 }
 
 function stateText({ state }: LongRunning): string {

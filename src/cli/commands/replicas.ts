@@ -6,74 +6,51 @@ import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
 import { nodeStateText } from '../client/cluster-nodes.ts';
 import { addKeyOptions, type KeyFlags, keyOf } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { bodyPreview, dotsOf, keyJson, ReplicaNames, versionJson } from '../output/response-text.ts';
 import { plainTable } from '../output/table.ts';
 import { previewLength, type Terminal } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 /** Adds the commands to `program`. */
 export function addReplicaCommands(program: Command, context: CommandContext): void {
-  const { terminal } = context;
-
   addKeyOptions(
     program.command('inspect <key>').description('compare what each replica stores for a key'),
-  ).action(async (keyText: string, flags: KeyFlags) => {
-    await runClientCommand(
-      context,
-      flags,
-      async (client) => {
-        const key = keyOf(keyText, flags);
-        const response = await client.read((node) =>
-          node.call(DiagnosticServiceDefinition, 'inspectKey', { key, includeData: true }),
-        );
-        terminal.out(
-          flags.json === true
-            ? `${JSON.stringify(inspectJson(key, response))}\n`
-            : inspectText(response, terminal),
-        );
-        return { exit: CLIENT_EXIT.ok };
-      },
-      { key: keyText },
-    );
-  });
-
+  ).action(clientAction(context, inspect));
   addKeyOptions(
     program.command('locate <key>').description('show the replicas and fallback nodes of a key'),
-  ).action(async (keyText: string, flags: KeyFlags) => {
-    await runClientCommand(
-      context,
-      flags,
-      async (client) => {
-        const key = keyOf(keyText, flags);
-        const response = await client.read((node) => node.call(TopologyServiceDefinition, 'locate', { key }));
-        const places = response.replicas.map((place) => ({
-          node: place.nodeId,
-          home: place.home,
-          state: nodeStateText(place.state),
-        }));
-        if (flags.json === true) {
-          const { token, topologyEpoch: layoutVersion } = response;
-          terminal.out(`${JSON.stringify({ key: keyJson(key), token, layoutVersion, replicas: places })}\n`);
-        } else {
-          terminal.out(`token ${response.token}, layout ${response.topologyEpoch}\n`);
-          terminal.out(
-            plainTable(
-              ['#', 'node', 'role', 'state'],
-              places.map(({ node, home: replica, state }, index) => [
-                String(index + 1),
-                node,
-                replica ? 'replica' : 'stands in',
-                state,
-              ]),
-            ),
-          );
-        }
-        return { exit: CLIENT_EXIT.ok };
-      },
-      { key: keyText },
-    );
+  ).action(clientAction(context, locate));
+}
+
+async function inspect(run: CommandRun<KeyFlags>, keyText: string): Promise<void> {
+  run.key = keyText;
+  const key = keyOf(keyText, run.flags);
+  const response = await run.client.query(DiagnosticServiceDefinition, 'inspectKey', {
+    key,
+    includeData: true,
   });
+  run.print(inspectJson(key, response), inspectText(response, run.terminal));
+}
+
+async function locate(run: CommandRun<KeyFlags>, keyText: string): Promise<void> {
+  run.key = keyText;
+  const key = keyOf(keyText, run.flags);
+  const response = await run.client.query(TopologyServiceDefinition, 'locate', { key });
+  const { token, topologyEpoch: layoutVersion } = response;
+  const replicas = response.replicas.map(({ nodeId, home, state }) => ({
+    node: nodeId,
+    home,
+    state: nodeStateText(state),
+  }));
+  const rows = replicas.map(({ node, home, state }, index) => [
+    String(index + 1),
+    node,
+    home ? 'replica' : 'stands in',
+    state,
+  ]);
+  run.print(
+    { key: keyJson(key), token, layoutVersion, replicas },
+    `token ${token}, layout ${layoutVersion}\n${plainTable(['#', 'node', 'role', 'state'], rows)}`,
+  );
 }
 
 function inspectJson(key: Key, response: InspectKeyResponse): object {

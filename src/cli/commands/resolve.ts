@@ -15,15 +15,13 @@ import {
   PutRequest,
   type PutResponse,
 } from '../../gen/kindred/v1/kv.ts';
-import { type Key, ReadOptions, Value, type Version, type WriteOptions } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client/client.ts';
+import { type Key, ReadOptions, Value, type Version } from '../../gen/kindred/v1/types.ts';
 import { CallFailure } from '../client/failure.ts';
 import {
   addWriteOptions,
   causalityOf,
   keyOf,
   parseCount,
-  requestIdText,
   type WriteFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
@@ -53,7 +51,7 @@ import {
 import { keyCommand } from '../output/suggested-command.ts';
 import { siblingTable } from '../output/table.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface ResolveFlags extends WriteFlags {
   readonly pick?: Pick;
@@ -71,8 +69,7 @@ type Choice =
 
 /** Adds the command to `program`. */
 export function addResolveCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
-  const command = addWriteOptions(
+  addWriteOptions(
     program
       .command('resolve <key>')
       .description('resolve the siblings of a key into one value')
@@ -99,64 +96,36 @@ export function addResolveCommand(program: Command, context: CommandContext): vo
         .conflicts('edit'),
     )
     .option('--edit', 'merge the siblings in $VISUAL or $EDITOR')
-    .option('--allow-empty', 'store the result of --edit even if it is empty');
-  command.action(async (keyText: string, flags: ResolveFlags) => {
-    let sent: WriteOptions | undefined;
-    await runClientCommand(
-      context,
-      flags,
-      async (client) => {
-        if (flags.context !== undefined) {
-          throw new UsageError(
-            '--context: resolve takes the context of what it shows; to give another use put',
-          );
-        }
-        const options = writeOptionsOf(flags);
-        return resolveKey(client, terminal, keyText, flags, options, () => {
-          sent = options;
-        });
-      },
-      { key: keyText, requestId: () => sent && requestIdText(sent) },
-    );
-  });
+    .option('--allow-empty', 'store the result of --edit even if it is empty')
+    .action(clientAction(context, resolveKey));
 }
 
-async function resolveKey(
-  client: ClusterClient,
-  terminal: Terminal,
-  keyText: string,
-  flags: ResolveFlags,
-  options: WriteOptions,
-  beforeSending: () => void,
-): Promise<{ exit: number }> {
+async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promise<number> {
+  const { client, flags, terminal } = run;
+  run.key = keyText;
+  if (flags.context !== undefined)
+    throw new UsageError('--context: resolve takes the context of what it shows; to give another use put');
+  const options = writeOptionsOf(flags);
   const key = keyOf(keyText, flags);
-  const before = await client.read((node) =>
-    node.call(KeyValueServiceDefinition, 'get', GetRequest.create({ key })),
-  );
+  const before = await client.query(KeyValueServiceDefinition, 'get', GetRequest.create({ key }));
   const state = stateText(before.state);
+  const unresolved = { key: keyJson(key), resolved: false, state };
   if (state !== 'conflict') {
-    if (flags.json === true) {
-      terminal.out(`${JSON.stringify({ key: keyJson(key), resolved: false, state })}\n`);
-    } else
-      terminal.err(
-        state === 'found' ? 'nothing to resolve: the key has one version\n' : 'absent: nothing to resolve\n',
-      );
-    return { exit: state === 'found' ? CLIENT_EXIT.ok : CLIENT_EXIT.absent };
+    const why =
+      state === 'found' ? 'nothing to resolve: the key has one version' : 'absent: nothing to resolve';
+    run.print(unresolved, () => run.note(why));
+    return state === 'found' ? CLIENT_EXIT.ok : CLIENT_EXIT.absent;
   }
   const choice = await choose(terminal, keyText, flags, before.versions);
+  const context = toBase64Url(before.context);
   if (choice.kind === 'none') {
-    if (flags.json === true) {
-      const versions = before.versions.map(versionJson);
-      const context = toBase64Url(before.context);
-      terminal.out(`${JSON.stringify({ key: keyJson(key), resolved: false, state, versions, context })}\n`);
-    } else
-      terminal.err(
-        'nothing was changed: choose with --pick latest|largest|union, --choose NUMBER or --edit\n',
-      );
-    return { exit: CLIENT_EXIT.conflict };
+    run.print({ ...unresolved, versions: before.versions.map(versionJson), context }, () =>
+      run.note('nothing was changed: choose with --pick latest|largest|union, --choose NUMBER or --edit'),
+    );
+    return CLIENT_EXIT.conflict;
   }
-  beforeSending();
-  const causality = causalityOf({ context: toBase64Url(before.context) });
+  run.beginWrite(options);
+  const causality = causalityOf({ context });
   const request = PutRequest.create({
     key,
     value: choice.kind === 'value' ? choice.value : undefined,
@@ -165,18 +134,11 @@ async function resolveKey(
     expiry: { $case: 'keepExpiry', value: true },
     options,
   });
-  const written: Written = await client.write<Written>((node) =>
-    choice.kind === 'value'
-      ? node.call(KeyValueServiceDefinition, 'put', request)
-      : node.call(KeyValueServiceDefinition, 'delete', { key, causality, options }),
-  );
-  return tellOutcome(client, terminal, keyText, flags, {
-    key,
-    options,
-    written,
-    deleted: choice.kind === 'deletion',
-    superseded: before.versions.length,
-  });
+  const deleted = choice.kind === 'deletion';
+  const written = deleted
+    ? await client.mutate(KeyValueServiceDefinition, 'delete', { key, causality, options })
+    : await client.mutate(KeyValueServiceDefinition, 'put', request);
+  return tellOutcome(run, keyText, { key, written, deleted, superseded: before.versions.length });
 }
 
 /** What puts and deletions answer alike. */
@@ -188,17 +150,15 @@ interface Written {
 
 /** Reads back what the key holds now: another writer may have raced with the resolution. */
 async function tellOutcome(
-  client: ClusterClient,
-  terminal: Terminal,
+  { client, flags, terminal, requestId }: CommandRun<ResolveFlags>,
   keyText: string,
-  flags: ResolveFlags,
-  done: { key: Key; options: WriteOptions; written: Written; deleted: boolean; superseded: number },
-): Promise<{ exit: number }> {
-  const { key, options, written, deleted, superseded } = done;
+  done: { key: Key; written: Written; deleted: boolean; superseded: number },
+): Promise<number> {
+  const { key, written, deleted, superseded } = done;
   const request = GetRequest.create({ key, options: ReadOptions.create({ minContext: written.context }) });
   let raced: readonly Version[] | undefined;
   try {
-    const after = await client.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
+    const after = await client.query(KeyValueServiceDefinition, 'get', request);
     raced = stateText(after.state) === 'conflict' ? after.versions : [];
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
@@ -215,7 +175,7 @@ async function tellOutcome(
       superseded,
       dot: dotJson(written.dot),
       context: toBase64Url(written.context),
-      requestId: requestIdText(options),
+      requestId,
       versions: raced?.map(versionJson) ?? [],
       report: writeReportJson(written.report),
     };
@@ -234,7 +194,7 @@ async function tellOutcome(
         : `resolved: one version stands for the ${superseded} that raced\n`,
     );
   }
-  return { exit: conflict ? CLIENT_EXIT.conflict : CLIENT_EXIT.ok };
+  return conflict ? CLIENT_EXIT.conflict : CLIENT_EXIT.ok;
 }
 
 async function choose(

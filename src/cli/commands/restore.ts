@@ -18,11 +18,10 @@ import {
   planBuckets,
   restoreAccess,
 } from '../export/restore-run.ts';
-import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../output/progress-line.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
+import { recordsText } from '../output/progress-line.ts';
+import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface RestoreFlags extends ConnectionFlags {
   readonly check?: boolean;
@@ -41,25 +40,15 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
     .addOption(new Option('--check', 'verify the backup without restoring it').conflicts('into'))
     .option('-b, --bucket <name>', 'restore only this bucket')
     .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
-    .action(async (directory: string, flags: RestoreFlags) => {
-      const whenUnknown = 'run the command again, which does no harm';
-      const report: RestoreReport = { buckets: [], notes: [] };
-      const restoring = async (client: ClusterClient): Promise<{ readonly exit: number }> => ({
-        exit: await restore(client, directory, flags, context.terminal, report),
-      });
-      const soFar = (): object | undefined => (report.buckets.length > 0 ? reportJson(report) : undefined);
-      await runClientCommand(context, flags, restoring, { whenUnknown, soFar });
-    });
+    .action(clientAction(context, restore));
 }
 
-async function restore(
-  client: ClusterClient,
-  directory: string,
-  flags: RestoreFlags,
-  terminal: Terminal,
-  report: RestoreReport,
-): Promise<number> {
+async function restore(run: CommandRun<RestoreFlags>, directory: string): Promise<number> {
+  const { client, flags, terminal } = run;
   const { bucket, into, json } = flags;
+  const report: RestoreReport = { buckets: [], notes: [] };
+  run.whenUnknown = 'run the command again, which does no harm';
+  run.soFar = () => (report.buckets.length > 0 ? reportJson(report) : undefined);
   if (into !== undefined && bucket === undefined) throw new UsageError('--into needs --bucket');
   await rejectFile(directory, flags);
   const manifest = await readManifest(directory);
@@ -69,37 +58,43 @@ async function restore(
     const names = manifest.buckets.map(({ name }) => name).join(', ');
     throw new UsageError(`the backup has no bucket ${bucket}, only ${names}`);
   }
-  await check(directory, manifest, buckets, flags, terminal);
-  if (flags.check === true) return tellGood(manifest, buckets, flags, terminal);
+  await check(run, directory, manifest, buckets);
+  if (flags.check === true) {
+    const { cluster, begun } = manifest;
+    const records = buckets.flatMap(({ files }) => files).reduce((sum, file) => sum + file.records, 0);
+    run.print(
+      { cluster, begun, records, good: true },
+      `good: ${recordsText(records)} of ${cluster}, from ${begun}\n`,
+    );
+    return CLIENT_EXIT.ok;
+  }
 
   const note = (text: string): void => {
     report.notes.push(text);
-    if (json !== true) terminal.err(`${text}\n`);
+    run.note(text);
   };
-  const interrupt = new Interrupt();
-  const progress = new ProgressLine(terminal, json);
+  const interrupted = run.catchInterrupt();
   let isWhole = false;
   try {
     await prepare(client, directory, manifest, buckets, flags, note);
     for (const one of buckets) {
-      if (interrupt.signal.aborted) break;
+      if (interrupted.aborted) break;
       const target = into ?? one.name;
-      const run = bucketImport(client, directory, one, {
+      const importRun = bucketImport(client, directory, one, {
         into: target,
-        signal: interrupt.signal,
-        onProgress: ({ merged }) => progress.show(() => `${target}: ${recordsText(merged)}`),
+        signal: interrupted,
+        onProgress: ({ merged }) => run.progress.show(() => `${target}: ${recordsText(merged)}`),
       });
-      report.buckets.push({ bucket: one.name, into: target, totals: run.totals });
-      await run.run();
+      report.buckets.push({ bucket: one.name, into: target, totals: importRun.totals });
+      await importRun.run();
     }
-    isWhole = !interrupt.signal.aborted;
+    isWhole = !interrupted.aborted;
   } finally {
-    interrupt.release();
-    progress.clear();
+    run.progress.clear();
     if (json !== true) tellBuckets(report, terminal);
-    if (!isWhole && json !== true && report.buckets.length > 0)
-      terminal.err(
-        `broken off. Begin again, which does no harm: ${restoreCommand(directory, flags, bucket, into)}\n`,
+    if (!isWhole && report.buckets.length > 0)
+      run.note(
+        `broken off. Begin again, which does no harm: ${restoreCommand(directory, flags, bucket, into)}`,
       );
   }
   if (json === true) terminal.out(`${JSON.stringify(reportJson(report))}\n`);
@@ -186,14 +181,7 @@ function restoreCommand(
   bucket: string | undefined,
   into: string | undefined,
 ): string {
-  const from = bucket === undefined ? [] : ['--bucket', bucket];
-  return clusterCommand(
-    flags,
-    'restore',
-    directory,
-    ...from,
-    ...(into === undefined ? [] : ['--into', into]),
-  );
+  return clusterCommand(flags, 'restore', directory, ...optionWords({ bucket, into }, 'bucket', 'into'));
 }
 
 function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: RestoreFlags): string {
@@ -223,11 +211,10 @@ interface RestoredBucket {
 
 /** Throws UsageError for a backup that is not whole. */
 async function check(
+  { flags, progress }: CommandRun,
   directory: string,
   { finished, begun }: BackupManifest,
   buckets: readonly BackupBucket[],
-  flags: RestoreFlags,
-  terminal: Terminal,
 ): Promise<void> {
   const open = buckets.filter(({ isDone }) => !isDone).map(({ name }) => name);
   if (finished === null && open.length > 0) {
@@ -236,25 +223,12 @@ async function check(
       `the backup of ${begun} was broken off, and lacks records of ${open.join(', ')}. To finish it: ${again}`,
     );
   }
-  const progress = new ProgressLine(terminal, flags.json);
   const problems = await backupProblems(directory, buckets, (name) =>
     progress.show(() => `checking ${name}`),
   );
   progress.clear();
   if (problems.length > 0)
     throw new UsageError(`the backup is damaged, and nothing was restored:\n  ${problems.join('\n  ')}`);
-}
-
-function tellGood(
-  { cluster, begun }: BackupManifest,
-  buckets: readonly BackupBucket[],
-  { json }: RestoreFlags,
-  terminal: Terminal,
-): number {
-  const records = buckets.flatMap(({ files }) => files).reduce((sum, file) => sum + file.records, 0);
-  if (json === true) terminal.out(`${JSON.stringify({ cluster, begun, records, good: true })}\n`);
-  else terminal.out(`good: ${recordsText(records)} of ${cluster}, from ${begun}\n`);
-  return CLIENT_EXIT.ok;
 }
 
 function reportJson({ buckets, notes }: RestoreReport): object {

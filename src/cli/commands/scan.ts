@@ -2,47 +2,37 @@
 
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
-import {
-  ScanRequest,
-  ScanRequest_Content,
-  type ScanResponse,
-  type ScanRow,
-} from '../../gen/kindred/v1/kv.ts';
+import { ScanRequest, ScanRequest_Content, type ScanRow } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import {
   addKeyOptions,
   encodingOf,
-  groupOf,
-  type KeyFlags,
   levelOption,
   parseCount,
+  type RangeFlags,
   READ_LEVEL_NAMES,
+  rangeOf,
   replicasOption,
   type StrengthFlags,
   strengthOf,
 } from '../client/request-options.ts';
-import { scanThrough } from '../client/resumed-scan.ts';
+import { resumedScan } from '../client/resumed-stream.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { Interrupt } from '../interrupt.ts';
 import {
   decodeText,
   formatBytes,
   isPlainText,
   parseBase64,
-  parseBytes,
   previewBytes,
   toBase64Url,
 } from '../output/bytes-text.ts';
-import { ProgressLine, percentText } from '../output/progress-line.ts';
+import { percentText } from '../output/progress-line.ts';
 import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
+import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
-interface ScanFlags extends KeyFlags, StrengthFlags {
-  readonly prefix?: string;
-  readonly start?: string;
-  readonly end?: string;
+interface ScanFlags extends RangeFlags, StrengthFlags {
   readonly resume?: string;
   readonly values?: boolean;
   readonly limit?: number;
@@ -77,9 +67,9 @@ export function addScanCommands(program: Command, context: CommandContext): void
         'reverse',
       ]),
     )
-    .action((flags: ScanFlags) => run(context, 'scan', flags));
+    .action(clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'scan')));
   addRangeOptions(program.command('count').description('count the keys in a bucket or a range')).action(
-    (flags: ScanFlags) => run(context, 'count', flags),
+    clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'count')),
   );
 }
 
@@ -93,50 +83,43 @@ function addRangeOptions(command: Command): Command {
     .option('--resume <token>', 'continue from the resume token that the same command printed');
 }
 
-async function run(context: CommandContext, name: 'scan' | 'count', flags: ScanFlags): Promise<void> {
-  const { terminal } = context;
-  await runClientCommand(context, flags, async (client) => {
-    const request = requestOf(name, flags);
-    const output = name === 'scan' ? new Rows(terminal, flags) : new Count(terminal, flags);
-    // Keys on the terminal show by themselves how far it is.
-    const progress = new ProgressLine(
-      terminal,
-      flags.json === true || (name === 'scan' && terminal.outIsTerminal),
-    );
-    const interrupt = new Interrupt();
-    try {
-      const end = await scanThrough(client, request, interrupt.signal, async (message) => {
-        output.take(message);
-        const { fraction = 0, rows = 0 } = message.progress ?? {};
-        progress.show(() => `${percentText(fraction)}  ${grouped(rows)} keys`);
-        await terminal.outTaken?.();
-      });
-      progress.clear();
-      output.end(end === 'finished', request.resumeToken);
-      if (end !== 'finished' && request.resumeToken.length > 0 && flags.json !== true)
-        terminal.err(`To go on from here: ${resumeCommand(name, flags, request.resumeToken)}\n`);
-      return { exit: end === 'stopped' ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
-    } finally {
-      progress.clear();
-      interrupt.release();
-    }
+async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise<number> {
+  const { client, flags, terminal } = run;
+  const request = requestOf(name, flags);
+  const lines = new RowLines(terminal, flags);
+  // Keys that scroll by on the terminal already show the progress.
+  const showsProgress = name === 'count' || !terminal.outIsTerminal;
+  const interrupted = run.catchInterrupt();
+  let keys = 0;
+  let done = false;
+  for await (const message of resumedScan(client, request, interrupted)) {
+    const { fraction = 0, rows = 0 } = message.progress ?? {};
+    done = message.done;
+    // A count includes the keys before the resume token.
+    keys = name === 'count' ? rows : keys + message.rows.length;
+    if (message.rows.length > 0) terminal.out(message.rows.map((row) => `${lines.format(row)}\n`).join(''));
+    if (showsProgress) run.progress.show(() => `${percentText(fraction)}  ${grouped(rows)} keys`);
+    await terminal.outTaken?.();
+  }
+  const resumeToken = toBase64Url(request.resumeToken);
+  run.print({ done, keys, resumeToken }, () => {
+    if (name === 'count' && done) terminal.out(`${keys}\n`);
+    else if (name === 'count') run.note(`${grouped(keys)} keys so far`);
+    if (lines.quoted > 0)
+      run.note(
+        `${grouped(lines.quoted)} keys in quotes or 0x are no plain text: --hex prints all keys alike`,
+      );
+    if (!done && resumeToken !== '')
+      run.note(`To go on from here: ${resumeCommand(name, flags, resumeToken)}`);
   });
+  return done || keys === flags.limit ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 function requestOf(name: 'scan' | 'count', flags: ScanFlags): ScanRequest {
   if (flags.reverse === true && flags.group === undefined)
     throw new UsageError('--reverse needs --group: other keys come in no useful order');
-  const encoding = encodingOf(flags);
-  const bound = (text: string | undefined, what: string): Uint8Array =>
-    parseBytes(text ?? '', encoding, what);
   return ScanRequest.create({
-    range: {
-      bucket: flags.bucket,
-      group: groupOf(flags),
-      prefix: bound(flags.prefix, '--prefix'),
-      start: bound(flags.start, '--start'),
-      end: bound(flags.end, '--end'),
-    },
+    range: rangeOf(flags),
     content: contentOf(name, flags),
     options: ReadOptions.create({ strength: strengthOf(flags) }),
     resumeToken: parseBase64(flags.resume ?? '', '--resume'),
@@ -151,51 +134,36 @@ function contentOf(name: 'scan' | 'count', { values, groups }: ScanFlags): ScanR
   return values === true ? ScanRequest_Content.CONTENT_VERSIONS : ScanRequest_Content.CONTENT_KEYS;
 }
 
-function resumeCommand(name: string, flags: ScanFlags, token: Uint8Array): string {
-  const named = (['group', 'prefix', 'start', 'end', 'level', 'replicas', 'limit'] as const).flatMap(
-    (option) => {
-      const value = flags[option];
-      return value === undefined ? [] : [`--${option}`, String(value)];
-    },
+function resumeCommand(name: string, flags: ScanFlags, token: string): string {
+  const range = [...bucketWords(flags), ...optionWords(flags, 'prefix', 'start', 'end')];
+  const others = optionWords(
+    flags,
+    'level',
+    'replicas',
+    'limit',
+    'values',
+    'reverse',
+    'groups',
+    'base64',
+    'hex',
   );
-  const words = [
-    ...(flags.bucket === 'default' ? [] : ['--bucket', flags.bucket]),
-    ...named,
-    ...(flags.values === true ? ['--values'] : []),
-    ...(flags.reverse === true ? ['--reverse'] : []),
-    ...(flags.groups === true ? ['--groups'] : []),
-    ...(flags.base64 === true ? ['--base64'] : flags.hex === true ? ['--hex'] : []),
-  ];
-  return clusterCommand(flags, name, ...words, '--resume', toBase64Url(token));
+  return clusterCommand(flags, name, ...range, ...others, '--resume', token);
 }
 
 /** A line for each key. */
-class Rows {
+class RowLines {
+  /** How many keys had to be quoted. */
+  quoted = 0;
   readonly #terminal: Terminal;
   readonly #flags: ScanFlags;
-  #quoted = 0;
-  #keys = 0;
 
   constructor(terminal: Terminal, flags: ScanFlags) {
     this.#terminal = terminal;
     this.#flags = flags;
   }
 
-  take({ rows }: ScanResponse): void {
-    const lineOf = this.#flags.json === true ? jsonLine : (row: ScanRow) => this.#line(row);
-    this.#keys += rows.length;
-    if (rows.length > 0) this.#terminal.out(rows.map((row) => `${lineOf(row)}\n`).join(''));
-  }
-
-  end(isDone: boolean, token: Uint8Array): void {
-    if (this.#flags.json === true) {
-      const last = { done: isDone, keys: this.#keys, resumeToken: toBase64Url(token) };
-      this.#terminal.out(`${JSON.stringify(last)}\n`);
-    } else if (this.#quoted > 0) {
-      this.#terminal.err(
-        `${grouped(this.#quoted)} keys in quotes or 0x are no plain text: --hex prints all keys alike\n`,
-      );
-    }
+  format(row: ScanRow): string {
+    return this.#flags.json === true ? jsonLine(row) : this.#line(row);
   }
 
   #line({ key, result }: ScanRow): string {
@@ -222,7 +190,7 @@ class Rows {
     // No name has a tab in it that is not in quotes.
     if (encoding !== 'text') return names.map((bytes) => formatBytes(bytes, encoding)).join('\t');
     const texts = names.map(plainTextOf);
-    if (texts.includes(undefined)) this.#quoted++;
+    if (texts.includes(undefined)) this.quoted++;
     return names.map((bytes, at) => texts[at] ?? previewBytes(bytes)).join('\t');
   }
 }
@@ -241,29 +209,4 @@ function jsonLine({ key, result }: ScanRow): string {
     ...(result.revision !== undefined && { revision: result.revision }),
   };
   return JSON.stringify({ key: key === undefined ? null : keyJson(key), ...state });
-}
-
-/** One number at the end. */
-class Count {
-  readonly #terminal: Terminal;
-  readonly #flags: ScanFlags;
-  #keys = 0;
-
-  constructor(terminal: Terminal, flags: ScanFlags) {
-    this.#terminal = terminal;
-    this.#flags = flags;
-  }
-
-  take({ progress }: ScanResponse): void {
-    // With what was counted before the token.
-    this.#keys = progress?.rows ?? 0;
-  }
-
-  end(isDone: boolean, token: Uint8Array): void {
-    const keys = this.#keys;
-    if (this.#flags.json === true)
-      this.#terminal.out(`${JSON.stringify({ done: isDone, keys, resumeToken: toBase64Url(token) })}\n`);
-    else if (isDone) this.#terminal.out(`${keys}\n`);
-    else this.#terminal.err(`${grouped(keys)} keys so far\n`);
-  }
 }

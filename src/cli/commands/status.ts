@@ -1,5 +1,6 @@
 /** `kindred status`: all nodes, how each of them sees the others, and what needs attention. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { escapeControls } from '../../core/control-characters.ts';
 import type { ClusterClient } from '../client/client.ts';
@@ -18,7 +19,7 @@ import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
 import { failureJson, failureText } from '../output/failure-text.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface StatusFlags extends ConnectionFlags {
   /** `true`: without an interval. */
@@ -31,7 +32,6 @@ const matrixNodesMax = 12;
 
 /** Adds the command to `program`. */
 export function addStatusCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConnectionOptions(
     program
       .command('status')
@@ -43,15 +43,13 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
       ),
   )
     .option('-w, --watch [interval]', 'refresh at this interval until Ctrl-C (default: 2s)')
-    .action(async (flags: StatusFlags) => {
-      await runClientCommand(context, flags, async (client) => {
-        if (flags.watch === undefined) {
-          return { exit: show(await askStatus(client, flags, terminal), flags, terminal) };
-        }
-        const intervalMs = flags.watch === true ? watchMsDefault : parseInterval(flags.watch);
-        return { exit: await watchStatus(client, flags, terminal, { intervalMs }) };
-      });
-    });
+    .action(clientAction(context, status));
+}
+
+async function status({ client, flags, terminal }: CommandRun<StatusFlags>): Promise<number> {
+  if (flags.watch === undefined) return show(await askStatus(client, flags, terminal), flags, terminal);
+  const intervalMs = flags.watch === true ? watchMsDefault : parseInterval(flags.watch);
+  return await watchStatus(client, flags, terminal, { intervalMs });
 }
 
 /**
@@ -77,7 +75,7 @@ export async function watchStatus(
       exit = CLIENT_EXIT.failed;
     }
     if (round === options.rounds) return exit;
-    await new Promise((resolve) => setTimeout(resolve, options.intervalMs));
+    await sleep(options.intervalMs);
   }
 }
 

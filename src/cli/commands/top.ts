@@ -1,15 +1,21 @@
 /** `kindred top`: the keys and callers that keep the nodes busy. */
 
-import { type Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
-import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
+import {
+  addNodeOption,
+  askNodes,
+  clusterNodes,
+  failureLines,
+  type NodeResponse,
+} from '../client/cluster-nodes.ts';
 import { addConnectionOptions, type ConnectionFlags, parseCount } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { keyJson, keyText } from '../output/response-text.ts';
 import { plainTable } from '../output/table.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface TopFlags extends ConnectionFlags {
   readonly node?: string;
@@ -24,29 +30,20 @@ type Responses = readonly NodeResponse<GetHotSpotsResponse>[];
 
 /** Adds the command to `program`. */
 export function addTopCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addNodeOption(addConnectionOptions(program.command('top').description('show the busiest keys and clients')))
-    .addOption(
-      new Option('--count <number>', 'number of entries in each list')
-        .argParser(parseCount)
-        .default(countDefault),
-    )
-    .action(async (flags: TopFlags) => {
-      await runClientCommand(context, flags, async (client) => {
-        const nodes = await clusterNodes(client, flags.node);
-        // A key that is hot on all nodes may be the last one on each.
-        const responses = await askNodes(client, nodes, (node) =>
-          node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
-        );
-        const spots = joined(responses, flags.count);
-        terminal.out(
-          flags.json === true ? `${JSON.stringify(spotsJson(spots, responses))}\n` : textOf(spots, responses),
-        );
-        return {
-          exit: responses.every(({ kind }) => kind === 'answer') ? CLIENT_EXIT.ok : CLIENT_EXIT.failed,
-        };
-      });
-    });
+    .option('--count <number>', 'number of entries in each list', parseCount, countDefault)
+    .action(clientAction(context, top));
+}
+
+async function top(run: CommandRun<TopFlags>): Promise<number> {
+  const { client, flags } = run;
+  // A key that is hot on all nodes may be the last one on each.
+  const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
+    node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
+  );
+  const spots = joined(responses, flags.count);
+  run.print(spotsJson(spots, responses), textOf(spots, responses));
+  return responses.every(({ kind }) => kind === 'answer') ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 interface Spot<What> {
@@ -105,9 +102,7 @@ function summed<What>(
 }
 
 function textOf(spots: Spots, responses: Responses): string {
-  const notes = responses.flatMap((one) =>
-    one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
-  );
+  const notes = failureLines(responses);
   if (!spots.isKnown) return ['no node has been up for ten seconds yet\n', ...notes].join('');
   const rateText = (perSecond: number): string => grouped(Math.round(perSecond));
   const shareText = (perSecond: number): string => `${((100 * perSecond) / spots.perSecond).toFixed(1)} %`;

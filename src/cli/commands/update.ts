@@ -1,30 +1,24 @@
 /** `kindred update`: changes a value that merges by itself. All changes of one call are made together, to one field. */
 
 import type { Command } from 'commander';
-import {
-  type Change,
-  KeyValueServiceDefinition,
-  UpdateRequest,
-  type UpdateResponse,
-} from '../../gen/kindred/v1/kv.ts';
-import { Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
+import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
+import { Value } from '../../gen/kindred/v1/types.ts';
 import {
   addWriteOptions,
   collect,
   encodingOf,
   keyOf,
   parseContext,
-  requestIdText,
   type WriteFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { parseBytes, toBase64Url } from '../output/bytes-text.ts';
 import { mergedJson, mergedLines } from '../output/merged-text.ts';
 import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { ttlOf } from './write.ts';
+import { optionName } from '../output/suggested-command.ts';
+import { UsageError } from '../output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
+import { sendWrite, ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {
   readonly field: readonly string[];
@@ -46,7 +40,6 @@ type Action = NonNullable<Change['change']>;
 
 /** Adds the command to `program`. */
 export function addUpdateCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addWriteOptions(
     program
       .command('update <key>')
@@ -73,34 +66,37 @@ export function addUpdateCommand(program: Command, context: CommandContext): voi
       '--ttl <duration>',
       'if this update creates the value, expire it after this long, such as 30s, 5m or 1h',
     )
-    .action(async (keyText: string, flags: UpdateFlags) => {
-      let sent: WriteOptions | undefined;
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          const options = writeOptionsOf(flags);
-          const request = UpdateRequest.create({
-            key: keyOf(keyText, flags),
-            changes: changesOf(flags),
-            context: parseContext(flags.context, '--context') ?? new Uint8Array(),
-            ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
-            options,
-          });
-          sent = options;
-          // When the user names the id, this may be another attempt. Every attempt through another node is one, too.
-          let retry = flags.requestId !== undefined;
-          const response = await client.write((node) => {
-            const attempt = { ...request, options: { ...options, retry } };
-            retry = true;
-            return node.call(KeyValueServiceDefinition, 'update', attempt);
-          });
-          printUpdated(terminal, flags, { request, options, response });
-          return { exit: CLIENT_EXIT.ok };
-        },
-        { key: keyText, requestId: () => sent && requestIdText(sent) },
-      );
-    });
+    .action(clientAction(context, update));
+}
+
+/** Prints the new value on standard output, and the report on standard error. */
+async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<void> {
+  const { flags, terminal } = run;
+  run.key = keyText;
+  const options = writeOptionsOf(flags);
+  const key = keyOf(keyText, flags);
+  const request = UpdateRequest.create({
+    key,
+    changes: changesOf(flags),
+    context: parseContext(flags.context, '--context') ?? new Uint8Array(),
+    ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
+  });
+  const { value, dot, context, report } = await sendWrite(run, options, (node, attempt) =>
+    node.call(KeyValueServiceDefinition, 'update', { ...request, options: attempt }),
+  );
+  const json = {
+    key: keyJson(key),
+    value: value === undefined ? null : mergedJson(value),
+    dot: dotJson(dot),
+    context: toBase64Url(context),
+    requestId: run.requestId,
+    report: writeReportJson(report),
+  };
+  run.print(json, () => {
+    if (value === undefined) run.note('changed; the value is too large for the answer: kindred get shows it');
+    else for (const line of mergedLines(value)) terminal.out(`${line}\n`);
+    if (terminal.errIsTerminal && report !== undefined) run.note(writeReportText(report));
+  });
 }
 
 function changesOf(flags: UpdateFlags): Change[] {
@@ -138,40 +134,5 @@ function integerOf(text: string, name: string): string {
   const [min, max] = name === 'countUp' ? [0n, 2n ** 64n - 1n] : [-(2n ** 63n), 2n ** 63n - 1n];
   const value = /^[+-]?\d+$/.test(text) ? BigInt(text) : undefined;
   if (value !== undefined && value >= min && value <= max) return String(value);
-  const flag = name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-  throw new UsageError(`--${flag} is "${text}", but must be a whole number from ${min} to ${max}`);
-}
-
-/** The new value on standard output; the context and the report on standard error, for people. */
-function printUpdated(
-  terminal: Terminal,
-  flags: UpdateFlags,
-  {
-    request,
-    options,
-    response,
-  }: {
-    readonly request: UpdateRequest;
-    readonly options: WriteOptions;
-    readonly response: UpdateResponse;
-  },
-): void {
-  const context = toBase64Url(response.context);
-  if (flags.json === true) {
-    const json = {
-      key: request.key && keyJson(request.key),
-      value: response.value === undefined ? null : mergedJson(response.value),
-      dot: dotJson(response.dot),
-      context,
-      requestId: requestIdText(options),
-      report: writeReportJson(response.report),
-    };
-    terminal.out(`${JSON.stringify(json)}\n`);
-    return;
-  }
-  if (response.value === undefined)
-    terminal.err('changed; the value is too large for the answer: kindred get shows it\n');
-  else for (const line of mergedLines(response.value)) terminal.out(`${line}\n`);
-  if (!terminal.errIsTerminal) return;
-  if (response.report !== undefined) terminal.err(`${writeReportText(response.report)}\n`);
+  throw new UsageError(`${optionName(name)} is "${text}", but must be a whole number from ${min} to ${max}`);
 }

@@ -4,19 +4,10 @@ import { type Command, Option } from 'commander';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { CallFailure } from '../client/failure.ts';
-import {
-  addKeyOptions,
-  encodingOf,
-  groupOf,
-  type KeyFlags,
-  keyOf,
-  parseCount,
-} from '../client/request-options.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { Interrupt } from '../interrupt.ts';
-import { parseBase64, parseBytes, previewBytes, toBase64Url } from '../output/bytes-text.ts';
+import type { CallFailure } from '../client/failure.ts';
+import { addKeyOptions, type KeyFlags, keyOf, parseCount, rangeOf } from '../client/request-options.ts';
+import { resumedStream } from '../client/resumed-stream.ts';
+import { parseBase64, previewBytes, toBase64Url } from '../output/bytes-text.ts';
 import {
   bodyPreview,
   keyJson,
@@ -25,9 +16,9 @@ import {
   timestampText,
   versionJson,
 } from '../output/response-text.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
-import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { bucketWords, clusterCommand, optionWords } from '../output/suggested-command.ts';
+import { lineColumns, UsageError } from '../output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface WatchFlags extends KeyFlags {
   readonly prefix?: string;
@@ -38,9 +29,6 @@ interface WatchFlags extends KeyFlags {
 
 /** A node shows a sign of life every 10 s. One that is silent for so long is left. */
 const silentMsMax = 30_000;
-/** The watch fails when no node has told anything for so long. */
-const unreachableMsMax = 60_000;
-const retryMs = 500;
 
 /** Adds the command to `program`. */
 export function addWatchCommand(program: Command, context: CommandContext): void {
@@ -56,137 +44,70 @@ export function addWatchCommand(program: Command, context: CommandContext): void
       .option('--include-current', 'print the current values before the changes')
       .addOption(new Option('--count <count>', 'stop after this many changes').argParser(parseCount))
       .option('--resume <token>', 'continue from the resume token of an earlier watch of the same keys'),
-  ).action(async (keyText: string | undefined, flags: WatchFlags) => {
-    await runClientCommand(context, flags, async (client) => {
-      const watch = new Watch(client, context.terminal, keyText, flags);
-      await watch.run();
-      return { exit: CLIENT_EXIT.ok };
-    });
-  });
+  ).action(clientAction(context, watch));
 }
 
-class Watch {
-  readonly #client: ClusterClient;
-  readonly #terminal: Terminal;
-  readonly #keyText: string | undefined;
-  readonly #flags: WatchFlags;
-  readonly #request: WatchRequest;
-  readonly #stopped = new AbortController();
-  #left: number;
-  #toldAtMs: number = performance.now();
-  #hasBegun = false;
-
-  constructor(client: ClusterClient, terminal: Terminal, keyText: string | undefined, flags: WatchFlags) {
-    this.#client = client;
-    this.#terminal = terminal;
-    this.#keyText = keyText;
-    this.#flags = flags;
-    this.#left = flags.count ?? Number.POSITIVE_INFINITY;
-    this.#request = WatchRequest.create({
-      target: targetOf(keyText, flags),
-      resumeToken: parseBase64(flags.resume ?? '', '--resume'),
-      includeCurrent: flags.includeCurrent ?? false,
-    });
-  }
-
-  /** Until Ctrl-C, or all changes that were asked for. */
-  async run(): Promise<void> {
-    const interrupt = new Interrupt();
-    interrupt.signal.addEventListener('abort', () => {
-      this.#tellHowToGoOn();
-      this.#stopped.abort();
-    });
-    try {
-      while (!this.#stopped.signal.aborted) await this.#throughAny();
-    } finally {
-      interrupt.release();
-    }
-  }
-
-  /** Watches through one endpoint after the other. Throws CallFailure when none can be reached for long, and when a node refuses. */
-  async #throughAny(): Promise<void> {
-    let last: CallFailure | undefined;
-    for (const endpoint of this.#client.endpoints) {
-      if (this.#stopped.signal.aborted) return;
-      try {
-        await this.#through(endpoint);
-      } catch (error) {
-        if (!(error instanceof CallFailure) || !mayGoOnElsewhere(error)) throw error;
-        last = error;
-      }
-    }
-    if (last === undefined || this.#stopped.signal.aborted) return;
-    if (!this.#hasBegun || performance.now() - this.#toldAtMs > unreachableMsMax) throw last;
-    await new Promise((resolve) => setTimeout(resolve, retryMs));
-  }
-
-  async #through(endpoint: string): Promise<void> {
-    const ends = { stop: this.#stopped.signal, silentMsMax };
-    await this.#client.at(endpoint, false, async (node) => {
-      for await (const message of node.stream(WatchServiceDefinition, 'watch', this.#request, ends)) {
-        this.#show(message);
-        await this.#terminal.outTaken?.();
-        this.#toldAtMs = performance.now();
-        if (this.#stopped.signal.aborted) return;
-      }
-    });
-  }
-
-  #show(whole: WatchResponse): void {
-    this.#hasBegun = true;
-    const changes = whole.changes.slice(0, this.#left);
-    this.#left -= changes.length;
-    // Whoever goes on from the token gets the part that is cut off here again.
-    const { resumeToken } = this.#request;
+/** Runs until Ctrl-C, or until it has printed `--count` changes. */
+async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefined): Promise<void> {
+  const { client, flags, terminal } = run;
+  const request = WatchRequest.create({
+    target: targetOf(keyArgument, flags),
+    resumeToken: parseBase64(flags.resume ?? '', '--resume'),
+    includeCurrent: flags.includeCurrent ?? false,
+  });
+  const stop = run.catchInterrupt();
+  stop.addEventListener('abort', () => {
+    if (request.resumeToken.length > 0)
+      run.note(`\nTo go on from here: ${resumeCommand(keyArgument, flags, request.resumeToken)}`);
+  });
+  const messages = resumedStream(client, {
+    stop,
+    open: (endpoint) =>
+      client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
+    isTransient: mayGoOnElsewhere,
+  });
+  let left = flags.count ?? Number.POSITIVE_INFINITY;
+  for await (const whole of messages) {
+    const changes = whole.changes.slice(0, left);
+    left -= changes.length;
+    // A truncated message keeps the previous token, so that a resumed watch receives the rest of it.
     const message =
       changes.length === whole.changes.length
         ? whole
-        : { ...whole, changes, synced: false, completeUntil: undefined, resumeToken };
-    if (this.#flags.json === true) this.#terminal.out(`${JSON.stringify(messageJson(message))}\n`);
-    else {
-      if (message.gap) this.#terminal.err(gapText(this.#flags.includeCurrent === true));
-      const length = lineColumns(this.#terminal);
-      for (const { key, state } of changes)
-        this.#terminal.out(`${this.#nameOf(key)}: ${stateLine(state, length)}\n`);
-    }
-    this.#request.resumeToken = message.resumeToken;
-    if (this.#left === 0) this.#stopped.abort();
+        : { ...whole, changes, synced: false, completeUntil: undefined, resumeToken: request.resumeToken };
+    printMessage(run, message);
+    request.resumeToken = message.resumeToken;
+    await terminal.outTaken?.();
+    if (left === 0 || stop.aborted) return;
   }
+}
 
-  /** With its group, unless --group says it. */
-  #nameOf(key: Key = Key.create()): string {
-    const { groupKey } = key;
-    return this.#flags.group === undefined || groupKey === undefined ? keyText(key) : previewBytes(groupKey);
+function printMessage({ flags, terminal }: CommandRun<WatchFlags>, message: WatchResponse): void {
+  if (flags.json === true) {
+    terminal.out(`${JSON.stringify(messageJson(message))}\n`);
+    return;
   }
+  if (message.gap) terminal.err(gapText(flags.includeCurrent === true));
+  for (const { key = Key.create(), state } of message.changes) {
+    // With --group, all keys have the same group.
+    const name =
+      flags.group === undefined || key.groupKey === undefined ? keyText(key) : previewBytes(key.groupKey);
+    terminal.out(`${name}: ${stateLine(state, lineColumns(terminal))}\n`);
+  }
+}
 
-  #tellHowToGoOn(): void {
-    const { resumeToken } = this.#request;
-    if (resumeToken.length === 0 || this.#flags.json === true) return;
-    const { bucket, group, prefix, base64, hex, includeCurrent } = this.#flags;
-    const words = [
-      ...(this.#keyText === undefined ? [] : [this.#keyText]),
-      ...(prefix === undefined ? [] : ['--prefix', prefix]),
-      ...(bucket === 'default' ? [] : ['--bucket', bucket]),
-      ...(group === undefined ? [] : ['--group', group]),
-      ...(base64 === true ? ['--base64'] : hex === true ? ['--hex'] : []),
-      ...(includeCurrent === true ? ['--include-current'] : []),
-      '--resume',
-      toBase64Url(resumeToken),
-    ];
-    this.#terminal.err(`\nTo go on from here: ${clusterCommand(this.#flags, 'watch', ...words)}\n`);
-  }
+function resumeCommand(key: string | undefined, flags: WatchFlags, token: Uint8Array): string {
+  const target = [...(key === undefined ? optionWords(flags, 'prefix') : [key]), ...bucketWords(flags)];
+  const others = optionWords(flags, 'base64', 'hex', 'includeCurrent');
+  return clusterCommand(flags, 'watch', ...target, ...others, '--resume', toBase64Url(token));
 }
 
 const noBytes = new Uint8Array(0);
 
 function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest['target'] {
-  const { bucket, prefix: prefixText } = flags;
-  if (keyText !== undefined) {
-    if (prefixText !== undefined) throw new UsageError('KEY and --prefix are both given: choose one');
-    return { $case: 'key', value: keyOf(keyText, flags) };
-  }
-  const prefix = parseBytes(prefixText ?? '', encodingOf(flags), '--prefix');
-  return { $case: 'range', value: { bucket, group: groupOf(flags), prefix, start: noBytes, end: noBytes } };
+  if (keyText === undefined) return { $case: 'range', value: rangeOf(flags) };
+  if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix are both given: choose one');
+  return { $case: 'key', value: keyOf(keyText, flags) };
 }
 
 /** A node that shuts down, has lost the others, or has as many watches as it can take, says nothing about this watch. */

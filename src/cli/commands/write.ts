@@ -2,19 +2,9 @@
 
 import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
-import {
-  type DeleteRequest,
-  KeyValueServiceDefinition,
-  PutRequest,
-  type TouchRequest,
-} from '../../gen/kindred/v1/kv.ts';
-import {
-  type Dot,
-  type Key,
-  Value,
-  type WriteOptions,
-  type WriteReport,
-} from '../../gen/kindred/v1/types.ts';
+import { KeyValueServiceDefinition, PutRequest, type TouchRequest } from '../../gen/kindred/v1/kv.ts';
+import type { Dot, Key, WriteOptions, WriteReport } from '../../gen/kindred/v1/types.ts';
+import type { Node } from '../client/client.ts';
 import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
   addConditionOptions,
@@ -26,7 +16,6 @@ import {
   conditionOf,
   keyOf,
   parseContext,
-  requestIdText,
   valueBytesOf,
   type WriteFlags,
   writeOptionsOf,
@@ -36,8 +25,8 @@ import { UINT32_MAX, wholeNumber } from '../number-options.ts';
 import { toBase64Url } from '../output/bytes-text.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
 import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { UsageError } from '../output/terminal.ts';
+import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface PutFlags extends WriteFlags, ConditionFlags {
   readonly file?: string;
@@ -50,8 +39,6 @@ interface PutFlags extends WriteFlags, ConditionFlags {
 
 /** Adds the commands that write to `program`. */
 export function addWriteCommands(program: Command, context: CommandContext): void {
-  const { terminal } = context;
-
   addConditionOptions(
     addWriteOptions(
       program
@@ -75,38 +62,7 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
         .argParser(collect)
         .default([], 'none'),
     )
-    .action(async (keyText: string, valueText: string | undefined, flags: PutFlags) => {
-      let sent: WriteOptions | undefined;
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          const key = keyOf(keyText, flags);
-          const options = writeOptionsOf(flags);
-          const request = PutRequest.create({
-            key,
-            causality: causalityOf(flags),
-            expiry: putExpiryOf(flags),
-            options,
-            ...conditionOf(flags),
-            value: Value.create({
-              data: await valueBytesOf(valueText, flags, terminal),
-              contentType: flags.contentType ?? '',
-              metadata: metadataOf(flags.metadata),
-            }),
-          });
-          sent = options;
-          const response = await client.write((node, isAgain) =>
-            node.call(KeyValueServiceDefinition, 'put', {
-              ...request,
-              options: { ...options, retry: isAgain || flags.requestId !== undefined },
-            }),
-          );
-          return { exit: printWritten(terminal, flags, { key, options, ...response }) };
-        },
-        { key: keyText, requestId: () => sent && requestIdText(sent) },
-      );
-    });
+    .action(clientAction(context, put));
 
   addDeleteCommand(program, context);
 
@@ -115,35 +71,10 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
   )
     .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
     .option('--never', 'remove the expiration time')
-    .action(async (keyText: string, flags: WriteFlags & { ttl?: string; never?: boolean }) => {
-      let sent: WriteOptions | undefined;
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          const key = keyOf(keyText, flags);
-          const options = writeOptionsOf(flags);
-          const request: TouchRequest = {
-            key,
-            options,
-            context: parseContext(flags.context, '--context') ?? new Uint8Array(),
-            expiry: touchExpiryOf(flags),
-          };
-          sent = options;
-          const response = await client.write((node) =>
-            node.call(KeyValueServiceDefinition, 'touch', request),
-          );
-          if (!response.applied && flags.json !== true) terminal.err('absent: nothing to touch\n');
-          printWritten(terminal, flags, { key, options, ...response });
-          return { exit: response.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent };
-        },
-        { key: keyText, requestId: () => sent && requestIdText(sent) },
-      );
-    });
+    .action(clientAction(context, touch));
 }
 
 function addDeleteCommand(program: Command, context: CommandContext): void {
-  const { terminal } = context;
   addConditionOptions(
     addWriteOptions(
       program
@@ -172,43 +103,75 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
         "maximum deletion rate (default: the node's setting)",
       ).argParser(wholeNumber(1, UINT32_MAX)),
     )
-    .action(async (keyText: string | undefined, flags: RangeDeletionFlags) => {
-      if (keyText === undefined) {
-        const { deleteRange } = await import('../client/range-deletion.ts');
-        await runClientCommand(
-          context,
-          flags,
-          async (client) => ({ exit: await deleteRange(client, flags, terminal) }),
-          { whenUnknown: 'run the command again, which is refused while the first deletion is at work' },
-        );
-        return;
-      }
-      let sent: WriteOptions | undefined;
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          checkIsOneKey(flags);
-          const key = keyOf(keyText, flags);
-          const options = writeOptionsOf(flags);
-          const request: DeleteRequest = {
-            key,
-            options,
-            causality: causalityOf(flags),
-            ...conditionOf(flags),
-          };
-          sent = options;
-          const response = await client.write((node, isAgain) =>
-            node.call(KeyValueServiceDefinition, 'delete', {
-              ...request,
-              options: { ...options, retry: isAgain || flags.requestId !== undefined },
-            }),
-          );
-          return { exit: printWritten(terminal, flags, { key, options, ...response }) };
-        },
-        { key: keyText, requestId: () => sent && requestIdText(sent) },
-      );
-    });
+    .action(clientAction(context, deleteKeys));
+}
+
+async function put(
+  run: CommandRun<PutFlags>,
+  keyText: string,
+  valueText: string | undefined,
+): Promise<number> {
+  const { flags, terminal } = run;
+  run.key = keyText;
+  const key = keyOf(keyText, flags);
+  const options = writeOptionsOf(flags);
+  const request = PutRequest.create({
+    key,
+    causality: causalityOf(flags),
+    expiry: putExpiryOf(flags),
+    ...conditionOf(flags),
+    value: {
+      data: await valueBytesOf(valueText, flags, terminal),
+      contentType: flags.contentType ?? '',
+      metadata: metadataOf(flags.metadata),
+    },
+  });
+  const response = await sendWrite(run, options, (node, attempt) =>
+    node.call(KeyValueServiceDefinition, 'put', { ...request, options: attempt }),
+  );
+  return printWritten(run, key, response);
+}
+
+async function touch(
+  run: CommandRun<WriteFlags & { ttl?: string; never?: boolean }>,
+  keyText: string,
+): Promise<number> {
+  const { client, flags } = run;
+  run.key = keyText;
+  const key = keyOf(keyText, flags);
+  const options = writeOptionsOf(flags);
+  const context = parseContext(flags.context, '--context') ?? new Uint8Array();
+  const request = { key, options, context, expiry: touchExpiryOf(flags) };
+  run.beginWrite(options);
+  const response = await client.mutate(KeyValueServiceDefinition, 'touch', request);
+  if (!response.applied) run.note('absent: nothing to touch');
+  printWritten(run, key, response);
+  return response.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent;
+}
+
+async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string | undefined): Promise<number> {
+  if (keyText === undefined) return (await import('../client/range-deletion.ts')).deleteRange(run);
+  const { flags } = run;
+  run.key = keyText;
+  checkIsOneKey(flags);
+  const key = keyOf(keyText, flags);
+  const options = writeOptionsOf(flags);
+  const request = { key, causality: causalityOf(flags), ...conditionOf(flags) };
+  const response = await sendWrite(run, options, (node, attempt) =>
+    node.call(KeyValueServiceDefinition, 'delete', { ...request, options: attempt }),
+  );
+  return printWritten(run, key, response);
+}
+
+/** Sends a write with failover. An attempt is marked as a retry if another node was tried, or if the user gave the request ID. */
+export function sendWrite<Response>(
+  run: CommandRun<WriteFlags>,
+  options: WriteOptions,
+  send: (node: Node, options: WriteOptions) => Promise<Response>,
+): Promise<Response> {
+  run.beginWrite(options);
+  const isIdReused = run.flags.requestId !== undefined;
+  return run.client.write((node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }));
 }
 
 /** Throws UsageError. */
@@ -254,8 +217,6 @@ function metadataOf(entries: readonly string[]): { [name: string]: string } {
 
 /** A write that was answered. */
 interface Written {
-  readonly key: Key;
-  readonly options: WriteOptions;
   readonly context: Uint8Array;
   readonly report: WriteReport | undefined;
   readonly dot?: Dot | undefined;
@@ -267,18 +228,18 @@ interface Written {
  * The context on standard output, for `--context` of the next write; the rest on standard error. Returns the exit code: a write whose condition
  * was false has failed.
  */
-function printWritten(terminal: Terminal, flags: { readonly json?: boolean }, written: Written): number {
+function printWritten({ terminal, flags, requestId }: CommandRun, key: Key, written: Written): number {
   const context = toBase64Url(written.context);
   const { applied = true, revision } = written;
   const exit = applied || revision === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
   if (flags.json === true) {
     const response = {
-      key: keyJson(written.key),
+      key: keyJson(key),
       applied,
       ...(revision !== undefined && { revision }),
       dot: dotJson(written.dot),
       context,
-      requestId: requestIdText(written.options),
+      requestId,
       report: writeReportJson(written.report),
     };
     terminal.out(`${JSON.stringify(response)}\n`);

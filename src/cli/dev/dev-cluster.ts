@@ -6,6 +6,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
 
 /** One node, as it is to be run. */
@@ -139,7 +140,7 @@ export class DevCluster {
         run.ready = true;
         return true;
       }
-      await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
+      await sleep(READY_POLL_MS);
     }
   }
 

@@ -1,5 +1,6 @@
 /** `add`, `remove n3` and `replace n2`, typed while `kindred dev` runs: what an operator does with `kindred cluster`, step by step. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
 import { endText, planText, progressText } from '../output/cluster-text.ts';
 import { askClusterStatus, watchChange } from '../output/watch-change.ts';
@@ -74,7 +75,7 @@ export class MemberChanges {
         say(`${id} waits to be added`);
         return id;
       }
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+      await sleep(lookMs);
     }
     return undefined;
   }
@@ -84,14 +85,10 @@ export class MemberChanges {
     const { cluster, say, giveUp } = this.#parts;
     await this.#parts.client.withClient(async (client) => {
       const request = PlanChangeRequest.fromPartial(wanted);
-      const { plan } = await client.read((node) =>
-        node.call(ClusterServiceDefinition, 'planChange', request),
-      );
+      const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
       if (plan === undefined) throw new Error('assertion failed: a plan was answered');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
-      const { mapNumber } = await client.write((node) =>
-        node.call(ClusterServiceDefinition, 'applyChange', { planId: plan.id }),
-      );
+      const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
       let told = { mapNumber: 0, atMs: 0 };
       const status = await watchChange(client, mapNumber, { lookMs, silenceMsMax }, (now) => {
         const atMs = performance.now();

@@ -16,10 +16,11 @@ import {
   readManifest,
   writeManifest,
 } from './backup-folder.ts';
-import { exportRange, isOutdated } from './export-run.ts';
+import { exportRange } from './export-stream.ts';
 import { fileOutput } from './record-file.ts';
 import { recordLine } from './record-json.ts';
 import { crcText, endLine, headerLine, noRecords, type RecordSum, withRecord } from './record-lines.ts';
+import { isOutdated } from './retry-budget.ts';
 
 export interface BackupOptions {
   readonly signal: AbortSignal;
@@ -213,7 +214,7 @@ const noBytes = new Uint8Array(0);
 /** `null` for callers who may not see it. */
 async function accessOf(client: ClusterClient): Promise<unknown> {
   try {
-    const access = await client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
+    const access = await client.query(AccessServiceDefinition, 'getAccess', {});
     // Of tokens a cluster knows only hashes, and tells nobody.
     return GetAccessResponse.toJSON({ ...access, tokens: [], mapNumber: undefined });
   } catch (error) {

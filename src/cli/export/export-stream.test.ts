@@ -4,6 +4,7 @@ import { type AddressInfo, connect, createServer as createSocketServer, type Soc
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
 import { ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
+import { ClusterClient } from '../client/client.ts';
 import { ExportNode } from './export-stream.ts';
 import { isPassing } from './retry-budget.ts';
 
@@ -40,7 +41,10 @@ function exported(
   address: string,
   { connectMs = 10_000, token }: { readonly connectMs?: number; readonly token?: string } = {},
 ): ReturnType<ExportNode['export']> {
-  const node = new ExportNode({ tls: undefined, token }, address, { connectMs, keepaliveMs: 500 });
+  const node = new ExportNode(new ClusterClient([address], { timeoutMs: 5_000, token }), address, {
+    timeoutMs: connectMs,
+    keepaliveMs: 500,
+  });
   ends.push(() => node.close());
   return node.export(ExportRequest.create(), new AbortController().signal);
 }

@@ -1,13 +1,11 @@
-/** The streams of ExportService, and the Pipeline stream of an import. They use grpc-js, which most other commands avoid loading. */
+/** The streams of ExportService, and the Pipeline stream of an import. */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
-import { connectivityState } from '@grpc/grpc-js';
-import { type Channel, ClientError, createChannel, createClient, Metadata, Status } from 'nice-grpc';
 import {
-  ExportRequest,
+  type ExportRequest,
   ExportResponse,
   ExportServiceDefinition,
-  ImportResponse,
+  type ImportResponse,
 } from '../../gen/kindred/v1/export.ts';
 import {
   KeyValueServiceDefinition,
@@ -17,12 +15,10 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { type CallFailure, callFailure, itemFailure } from '../client/failure.ts';
-import { credentialsOf } from '../client/grpc-credentials.ts';
-import { CallError, checkToken } from '../client/node-connection.ts';
-import { proxyOf } from '../client/proxy.ts';
+import { CallFailure, itemFailure } from '../client/failure.ts';
+import { resumedStream } from '../client/resumed-stream.ts';
+import { isOutdated, isPassing } from './retry-budget.ts';
 
 /** Records stay encoded here, because only record-json.ts looks into them. */
 export interface ExportedPart extends Omit<ExportResponse, 'records'> {
@@ -36,109 +32,97 @@ const resultsTag = 10;
 const idTag = 8;
 const putTag = 34;
 const wireType = 7;
-/** HTTP/2's own 64 KiB would let an answer from far away bring no more in a round trip. */
-const windowBytes = 4 * 1024 * 1024;
+/** The gRPC status code. */
+const unauthenticated = 16;
 
-/** A machine that has disappeared neither refuses a connection nor ends one. So it is left after these times. */
-export interface ConnectionTimeouts {
-  /** For a new connection. */
-  readonly connectMs: number;
-  /** After such a silence the node is sent a ping, and has as long to answer it. */
-  readonly keepaliveMs: number;
-}
+/** A machine that has disappeared neither refuses nor closes a connection, so only timeouts detect it. */
+const defaultTimeouts = { timeoutMs: 10_000, keepaliveMs: 10_000 };
 
-const usualRetryBudget: ConnectionTimeouts = { connectMs: 10_000, keepaliveMs: 10_000 };
-
-const definition = {
+const { export: exportMethod, import: importMethod } = ExportServiceDefinition.methods;
+const exportService = {
   ...ExportServiceDefinition,
   methods: {
-    export: {
-      ...ExportServiceDefinition.methods.export,
-      requestType: ExportRequest,
-      responseType: { encode: notSent, decode: partOf },
-    },
-    import: {
-      ...ExportServiceDefinition.methods.import,
-      requestType: {
-        encode: (bytes: Uint8Array) => ({ finish: () => bytes }),
-        decode: (bytes: Uint8Array) => bytes,
-      },
-      responseType: ImportResponse,
-    },
+    export: { ...exportMethod, responseType: { decode: partOf } },
+    import: { ...importMethod, requestType: { encode: (bytes: Uint8Array) => ({ finish: () => bytes }) } },
   },
 };
 
 const { pipeline } = KeyValueServiceDefinition.methods;
-/** Without `fromPartial`, which nice-grpc would call to copy every request. */
-const pipelineDefinition = {
-  pipeline: {
-    path: `/${KeyValueServiceDefinition.fullName}/${pipeline.name}`,
-    requestStream: true,
-    responseStream: true,
-    requestSerialize: (request: PipelineRequest) => encodeMessage(pipeline.requestType, request),
-    requestDeserialize: (bytes: Uint8Array) => pipeline.requestType.decode(bytes),
-    responseSerialize: notSent,
-    responseDeserialize: resultsOf,
-    options: {},
+const encodePipeline = (request: PipelineRequest) => ({
+  finish: () => encodeMessage(pipeline.requestType, request),
+});
+const pipelineService = {
+  ...KeyValueServiceDefinition,
+  methods: {
+    pipeline: { ...pipeline, requestType: { encode: encodePipeline }, responseType: { decode: resultsOf } },
   },
-} as const;
+};
 
-/** One node, for streams. */
+/**
+ * Exports a range through any endpoint, and continues through the next one if a node fails. Ends early, without an error, when `stop`
+ * is aborted. `mapNumber`: see `isOutdated`. Throws CallFailure.
+ */
+export async function* exportRange(
+  client: ClusterClient,
+  { range, resumeToken }: ExportRequest,
+  stop: AbortSignal,
+  mapNumber = 0,
+): AsyncGenerator<ExportedPart, void, undefined> {
+  const request = { range, resumeToken };
+  const parts = resumedStream(client, {
+    stop,
+    open: (endpoint) => new ExportNode(client, endpoint).export(request, stop),
+    isTransient: (failure) => isPassing(failure) || isOutdated(failure, mapNumber),
+    waitsForFirst: true,
+  });
+  for await (const part of parts) {
+    request.resumeToken = part.resumeToken;
+    yield part;
+    if (part.done) return;
+  }
+}
+
+/** A connection to one node for long streams. The streams throw CallFailure, and end without an error when `stop` is aborted. */
 export class ExportNode {
   readonly endpoint: string;
-  readonly #access: Pick<ClusterClient, 'tls' | 'token'>;
-  readonly #channel: Channel;
-  readonly #connectMs: number;
+  readonly #client: ClusterClient;
 
   constructor(
-    access: Pick<ClusterClient, 'tls' | 'token'>,
+    client: ClusterClient,
     endpoint: string,
-    { connectMs, keepaliveMs }: ConnectionTimeouts = usualRetryBudget,
+    timeouts: { timeoutMs: number; keepaliveMs: number } = defaultTimeouts,
   ) {
-    const { tls } = access;
     this.endpoint = endpoint;
-    this.#access = access;
-    this.#connectMs = connectMs;
-    this.#channel = createChannel(endpoint, tls && credentialsOf(tls), {
-      'grpc.enable_channelz': 0,
-      'grpc.max_receive_message_length': -1,
-      'grpc.max_send_message_length': -1,
-      'grpc-node.flow_control_window': windowBytes,
-      'grpc.keepalive_time_ms': keepaliveMs,
-      'grpc.keepalive_timeout_ms': keepaliveMs,
-    });
+    this.#client = client.withTimeouts(timeouts);
+  }
+
+  /** Connects ahead of a write stream. */
+  connect(stop: AbortSignal): Promise<void> {
+    return this.#client.connect(this.endpoint, stop).catch(rethrowAsUnknown);
   }
 
   close(): void {
-    this.#channel.close();
+    this.#client.close();
   }
 
-  /** Throws CallFailure. */
-  export(request: ExportRequest, signal: AbortSignal): AsyncGenerator<ExportedPart, void, undefined> {
-    return this.#told(false, signal, (options) =>
-      createClient(definition, this.#channel).export(request, { ...options, signal }),
-    );
+  /** Closes the connection when the stream ends. */
+  async *export(request: ExportRequest, stop: AbortSignal): AsyncGenerator<ExportedPart, void, undefined> {
+    try {
+      const options = { stop, bytesMax: Number.POSITIVE_INFINITY };
+      yield* this.#client.stream(this.endpoint, exportService, 'export', [request], options);
+    } finally {
+      this.close();
+    }
   }
 
-  /** `messages`: as `importMessages` makes them. Throws CallFailure. */
-  import(
-    messages: AsyncIterable<Uint8Array>,
-    signal: AbortSignal,
-  ): AsyncGenerator<ImportResponse, void, undefined> {
-    const responses = this.#told(true, signal, (options) =>
-      createClient(definition, this.#channel).import(messages, { ...options, signal }),
-    );
+  /** `messages`: from `recordsMessage` and `pieceMessages`. */
+  import(messages: AsyncIterable<Uint8Array>, stop: AbortSignal): AsyncIterable<ImportResponse> {
+    const responses = this.#client.stream(this.endpoint, exportService, 'import', messages, { stop });
     return this.#untilNewToken(responses, ({ failures }) => failures);
   }
 
-  /** Throws CallFailure. */
-  pipeline(
-    messages: AsyncIterable<PipelineRequest>,
-    signal: AbortSignal,
-  ): AsyncGenerator<PipelineResponse, void, undefined> {
-    const responses = this.#told(true, signal, (options) =>
-      createClient(pipelineDefinition, this.#channel).pipeline(messages, { ...options, signal }),
-    );
+  pipeline(messages: AsyncIterable<PipelineRequest>, stop: AbortSignal): AsyncIterable<PipelineResponse> {
+    const responses = this.#client.stream(this.endpoint, pipelineService, 'pipeline', messages, { stop });
     return this.#untilNewToken(responses, ({ results }) => results);
   }
 
@@ -147,79 +131,23 @@ export class ExportNode {
     responses: AsyncIterable<Response>,
     itemsOf: (response: Response) => readonly { readonly status: ItemStatus | undefined }[],
   ): AsyncGenerator<Response, void, undefined> {
-    const { token } = this.#access;
-    for await (const response of responses) {
-      const rejection = itemsOf(response).find(
-        ({ status }) => status?.code === Status.UNAUTHENTICATED,
-      )?.status;
-      if (rejection !== undefined && this.#access.token !== token)
-        throw Object.assign(itemFailure(rejection, this.endpoint), { hasNewToken: true });
-      yield response;
-    }
-  }
-
-  async *#told<Response>(
-    writes: boolean,
-    signal: AbortSignal,
-    call: (options: {
-      readonly metadata: Metadata;
-      readonly onTrailer: (trailer: Metadata) => void;
-    }) => AsyncIterable<Response>,
-  ): AsyncGenerator<Response, void, undefined> {
-    await this.connect(writes, signal);
-    let status: Uint8Array | undefined;
-    const onTrailer = (trailer: Metadata): void => {
-      status = trailer.get('grpc-status-details-bin') as Uint8Array | undefined;
-    };
-    const { token } = this.#access;
-    const metadata = new Metadata(token === undefined ? {} : { authorization: `Bearer ${token}` });
+    const { token } = this.#client;
     try {
-      yield* call({ metadata, onTrailer });
+      for await (const response of responses) {
+        const rejection = itemsOf(response).find(({ status }) => status?.code === unauthenticated)?.status;
+        if (rejection !== undefined && this.#client.token !== token)
+          throw Object.assign(itemFailure(rejection, this.endpoint), { hasNewToken: true });
+        yield response;
+      }
     } catch (error) {
-      if (!(error instanceof ClientError)) throw error;
-      const failure = this.#failure(error, status, writes);
-      failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.#access.token !== token;
-      throw failure;
+      rethrowAsUnknown(error);
     }
   }
+}
 
-  /**
-   * Every call does this first. Returns also when the connection has failed, because a call then says why. Throws CallFailure after
-   * `connectMs`, and if others could read the token.
-   */
-  async connect(writes: boolean, signal: AbortSignal): Promise<void> {
-    try {
-      checkToken(this.#access, this.endpoint, await proxyOf(this.endpoint));
-      await this.#connected(signal);
-    } catch (error) {
-      if (!(error instanceof CallError)) throw error;
-      throw callFailure(error, { endpoint: this.endpoint, writes });
-    }
-  }
-
-  /** Throws CallError. */
-  async #connected(signal: AbortSignal): Promise<void> {
-    const deadlineMs = Date.now() + this.#connectMs;
-    while (!signal.aborted) {
-      const state = this.#channel.getConnectivityState(true);
-      if (state !== connectivityState.IDLE && state !== connectivityState.CONNECTING) return;
-      const isLate = await new Promise<boolean>((resolve) => {
-        signal.addEventListener('abort', () => resolve(false), { once: true });
-        this.#channel.watchConnectivityState(state, deadlineMs, (error) => resolve(error !== undefined));
-      });
-      if (!isLate || signal.aborted) continue;
-      const end = { code: 'UNAVAILABLE', message: 'connect timed out', status: undefined };
-      throw new CallError(end, { sent: false, proxy: undefined });
-    }
-  }
-
-  #failure({ code, details }: ClientError, status: Uint8Array | undefined, writes: boolean): CallFailure {
-    const error = new CallError(
-      { code: codeText(code), message: details, status },
-      { sent: true, proxy: undefined },
-    );
-    return callFailure(error, { endpoint: this.endpoint, writes });
-  }
+/** A failure to connect doesn't mean that the import wrote nothing, because earlier streams may have. */
+function rethrowAsUnknown(error: unknown): never {
+  throw error instanceof CallFailure && error.reason === 'CONNECTION' ? error.afterUnknown() : error;
 }
 
 /** A message with these encoded records. */
@@ -279,8 +207,4 @@ function resultsOf(bytes: Uint8Array): PipelineResponse {
     );
   }
   return { results };
-}
-
-function notSent(): never {
-  throw new Error('assertion failed: only nodes send this message');
 }

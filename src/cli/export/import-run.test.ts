@@ -5,7 +5,8 @@ import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { ClusterClient } from '../client/client.ts';
-import { ImportRun, type ImportTotals, type RecordLine } from './import-run.ts';
+import { ImportRun, type ImportTotals } from './import-run.ts';
+import type { RecordLine } from './record-lines.ts';
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {

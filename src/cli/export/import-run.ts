@@ -3,20 +3,15 @@
  * another node. That does no harm, because records are merged.
  */
 
+import { setImmediate } from 'node:timers/promises';
 import type { ImportResponse } from '../../gen/kindred/v1/export.ts';
 import { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
 import { recordBytes } from './record-json.ts';
+import type { RecordLine } from './record-lines.ts';
 import { isPassing, RetryBudget } from './retry-budget.ts';
-
-/** A line with a record. */
-export interface RecordLine {
-  readonly text: string;
-  /** For messages: `carts.jsonl, line 7`. */
-  readonly place: string;
-}
 
 export interface ImportTotals {
   /** Records that are part of what is stored now. */
@@ -115,7 +110,7 @@ export class ImportRun {
       const other = failures.find((failure) => !isOfOneNode(failure));
       if (other !== undefined || endpoints.length === 0) throw other ?? failures[0];
       // A stream that has failed may still be giving back what it was about to send.
-      await new Promise((resolve) => setImmediate(resolve));
+      await setImmediate();
       this.#checkNothingLost();
     }
     if (this.#unread !== undefined) throw this.#unread;
@@ -156,7 +151,7 @@ export class ImportRun {
     const sending: Sending = { unanswered: [], answered: () => {}, isOver: false };
     const { unanswered } = sending;
     try {
-      await node.connect(true, this.#over);
+      await node.connect(this.#over);
       // Other nodes may have taken everything meanwhile.
       if (this.#waiting.length === 0 || this.#over.aborted) return undefined;
       for await (const response of node.import(this.#messages(sending), signal)) {

@@ -27,10 +27,15 @@ export async function* linesOf(input: Readable, name: string): AsyncGenerator<st
   try {
     yield* readLines(input);
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    if (code === undefined) throw error;
-    throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
+    rethrowUnreadable(error, name);
   }
+}
+
+/** Throws a system error as a UsageError that names the input, and any other error unchanged. */
+export function rethrowUnreadable(error: unknown, name: string): never {
+  const { code, message } = error as NodeJS.ErrnoException;
+  if (code === undefined) throw error;
+  throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
 }
 
 /** Lines are cut at bytes, which takes UTF-8. */

@@ -48,6 +48,9 @@ export class IncompleteExport extends Error {
   override readonly name = 'IncompleteExport';
 }
 
+/** Matches the first and the last line of an export. */
+const framePattern = /^\s*\{\s*"(kindredExport|end)"\s*:/;
+
 /** Follows the lines of a file, and says whether they are whole exports. */
 export class ExportCheck {
   #sum = noRecords;
@@ -59,7 +62,7 @@ export class ExportCheck {
   /** Whether the line is a record. Throws IncompleteExport. */
   next(line: string): boolean {
     this.#lines++;
-    const [, kind] = /^\s*\{\s*"(kindredExport|end)"\s*:/.exec(line) ?? [];
+    const [, kind] = framePattern.exec(line) ?? [];
     if (kind === undefined) {
       if (this.#openSince === 0) this.#openSince = this.#lines;
       this.#sum = withRecord(this.#sum, line);
@@ -102,6 +105,31 @@ export class ExportCheck {
       throw new IncompleteExport(
         `the records before line ${this.#lines} were changed: their checksum differs. The checksum covers the exact text, including spaces and the order of members`,
       );
+  }
+}
+
+/** A line with a record. */
+export interface RecordLine {
+  readonly text: string;
+  /** For messages: `carts.jsonl, line 7`. */
+  readonly place: string;
+}
+
+/** Throws IncompleteExport behind the last record of an export that is not whole. */
+export async function* recordsOf(
+  sources: readonly { readonly name: string; readonly lines: AsyncIterable<string> }[],
+  { incomplete = false, skip = 0 }: { readonly incomplete?: boolean; readonly skip?: number } = {},
+): AsyncGenerator<RecordLine, void, undefined> {
+  let records = 0;
+  for (const { name, lines } of sources) {
+    const check = new ExportCheck();
+    let number = 0;
+    for await (const text of lines) {
+      number++;
+      const isRecord = incomplete ? !framePattern.test(text) : check.next(text);
+      if (isRecord && ++records > skip) yield { text, place: `${name}line ${number}` };
+    }
+    if (!incomplete) check.finish();
   }
 }
 

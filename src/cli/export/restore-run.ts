@@ -11,10 +11,10 @@ import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { UsageError } from '../output/terminal.ts';
 import { type BackupBucket, type BackupManifest, fileProblem } from './backup-folder.ts';
-import { ImportRun, type ImportTotals, type RecordLine } from './import-run.ts';
+import { ImportRun, type ImportTotals } from './import-run.ts';
 import { fileLines } from './line-reader.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
-import { ExportCheck, IncompleteExport } from './record-lines.ts';
+import { IncompleteExport, type RecordLine, recordsOf } from './record-lines.ts';
 
 /** Why the backup cannot be used, one sentence for each file. */
 export async function backupProblems(
@@ -38,9 +38,7 @@ export async function planBuckets(
   names: readonly string[],
   into: string | undefined,
 ): Promise<readonly PlannedBucket[]> {
-  const { configuration: text } = await client.read((node) =>
-    node.call(ClusterServiceDefinition, 'exportConfiguration', {}),
-  );
+  const { configuration: text } = await client.query(ClusterServiceDefinition, 'exportConfiguration', {});
   const present = JSON.parse(text) as ClusterConfiguration;
   return names.map((name) => {
     const saved = configuration.buckets.find((one) => one.name === name) ?? { name };
@@ -52,7 +50,7 @@ export async function planBuckets(
 export async function createBucket(client: ClusterClient, { name, settings }: PlannedBucket): Promise<void> {
   const written = Object.entries(settings).map(([field, value]) => [field, JSON.stringify(value)]);
   const request = { name, settings: Object.fromEntries(written) };
-  await client.write((node) => node.call(ClusterServiceDefinition, 'createBucket', request));
+  await client.mutate(ClusterServiceDefinition, 'createBucket', request);
 }
 
 /**
@@ -65,9 +63,7 @@ export async function advanceRevisions(
   bucket: string,
 ): Promise<boolean> {
   try {
-    await client.write((node) =>
-      node.call(ClusterServiceDefinition, 'advanceRevisions', { bucket, minRevision }),
-    );
+    await client.mutate(ClusterServiceDefinition, 'advanceRevisions', { bucket, minRevision });
     return true;
   } catch (error) {
     if (error instanceof CallFailure && error.code === 'UNIMPLEMENTED') return false;
@@ -89,14 +85,8 @@ export function bucketImport(
   async function* records(): AsyncGenerator<RecordLine, void, undefined> {
     for (const { name } of files) {
       const path = join(directory, name);
-      const check = new ExportCheck();
-      let number = 0;
       try {
-        for await (const text of fileLines(path)) {
-          number++;
-          if (check.next(text)) yield { text, place: `${name}, line ${number}` };
-        }
-        check.finish();
+        yield* recordsOf([{ name: `${name}, `, lines: fileLines(path) }]);
       } catch (error) {
         if (!(error instanceof IncompleteExport)) throw error;
         throw new UsageError(`${path} has changed since it was checked: ${error.message}`, { cause: error });
@@ -122,7 +112,7 @@ export async function restoreAccess(
   ];
   if (changes.length === 0) return 'kept';
   try {
-    const present = await client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
+    const present = await client.query(AccessServiceDefinition, 'getAccess', {});
     if (present.identities.length > 0 || present.roles.some(({ name }) => name !== 'admin')) return 'kept';
     await client.write((node) =>
       node.call(AccessServiceDefinition, 'changeAccess', { changes: changes.map((change) => ({ change })) }),

@@ -1,10 +1,11 @@
 /** How long exports and imports keep trying while nothing succeeds. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Backoff } from '../../env/backoff.ts';
+import { systemEnv } from '../../env/system-env.ts';
 import type { CallFailure } from '../client/failure.ts';
 
 const timeoutMs = 60_000;
-const pauseMsMin = 100;
-const pauseMsMax = 5_000;
 
 const passing: ReadonlySet<string> = new Set([
   'UNAVAILABLE',
@@ -21,10 +22,15 @@ export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
+/** Whether a bucket is unknown only because the node's cluster map is older than `mapNumber`, as happens after a restart. */
+export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
+  return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
+}
+
 export class RetryBudget {
   readonly #signal: AbortSignal;
   #sinceMs = performance.now();
-  #pauseMs = pauseMsMin;
+  readonly #backoff = new Backoff(systemEnv(), { msMin: 100, msMax: 5_000 });
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
@@ -33,25 +39,13 @@ export class RetryBudget {
   /** Something has been done. */
   renew(): void {
     this.#sinceMs = performance.now();
-    this.#pauseMs = pauseMsMin;
+    this.#backoff.reset();
   }
 
   /** Waits a little, or throws the failure if nothing has been done for too long. */
   async pause(failure: CallFailure): Promise<void> {
     if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
-    const { retryAfter } = failure.detail ?? {};
-    const askedMs = retryAfter === undefined ? 0 : retryAfter.seconds * 1_000 + retryAfter.nanos / 1e6;
-    const waitMs = Math.max(this.#pauseMs, askedMs);
-    this.#pauseMs = Math.min(pauseMsMax, 2 * this.#pauseMs);
-    await new Promise<void>((resolve) => {
-      const timer = setTimeout(done, waitMs);
-      const signal = this.#signal;
-      function done(): void {
-        clearTimeout(timer);
-        signal.removeEventListener('abort', done);
-        resolve();
-      }
-      signal.addEventListener('abort', done);
-    });
+    const waitMs = Math.max(this.#backoff.next(), failure.retryAfterMs ?? 0);
+    await sleep(waitMs, undefined, { signal: this.#signal }).catch(() => {});
   }
 }

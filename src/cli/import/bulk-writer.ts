@@ -19,9 +19,8 @@ import {
 } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
-import { isOutdated } from '../export/export-run.ts';
 import { ExportNode } from '../export/export-stream.ts';
-import { isPassing, RetryBudget } from '../export/retry-budget.ts';
+import { isOutdated, isPassing, RetryBudget } from '../export/retry-budget.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 

@@ -2,15 +2,13 @@
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { Interrupt } from '../interrupt.ts';
 import { previewValue } from '../output/bytes-text.ts';
 import { parseDurationMs } from '../output/duration-text.ts';
-import { ProgressLine } from '../output/progress-line.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
-import { previewLength, type Terminal } from '../output/terminal.ts';
+import { previewLength } from '../output/terminal.ts';
+import type { CommandRun } from '../run-command.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { BulkWriter } from './bulk-writer.ts';
 import { type Input, openFile } from './input-text.ts';
@@ -35,33 +33,23 @@ const valueBytesMax = 1024 * 1024;
 /** After Ctrl-C, the rows that were read get this long to be written. Then the writes in flight get as long again. */
 const drainMsMax = 3_000;
 
-/** Returns the exit code. `onBegin` receives a function that returns the JSON result so far. Throws UsageError and CallFailure. */
-export async function importRows(
-  client: ClusterClient,
-  sources: RowSources,
-  flags: ImportFlags,
-  terminal: Terminal,
-  onBegin: (soFar: () => object | undefined) => void,
-): Promise<number> {
+/** Returns the exit code. Throws UsageError and CallFailure. */
+export async function importRows(command: CommandRun<ImportFlags>, sources: RowSources): Promise<number> {
+  const { client, flags, terminal, progress } = command;
   const { bucket = 'default', existing, dryRun = false, json = false } = flags;
   const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
   const keyNames = keyNamesOf(flags);
   const target = dryRun ? undefined : await writeTarget(client, { bucket, existing, ttlMs });
   const writer = target && new BulkWriter(client, target);
   tuneGarbageCollection();
-  const interrupt = new Interrupt();
-  const progress = new ProgressLine(terminal, json);
+  const interrupted = command.catchInterrupt();
   const notes: string[] = [];
   const failures: string[] = [];
-  const say = (text: string): void => {
-    progress.clear();
-    if (!json) terminal.err(`${text}\n`);
-  };
   const note = (text: string): void => {
     notes.push(text);
-    say(text);
+    command.note(text);
   };
-  const signal = AbortSignal.any([interrupt.signal, ...(writer === undefined ? [] : [writer.stopped])]);
+  const signal = AbortSignal.any([interrupted, ...(writer === undefined ? [] : [writer.stopped])]);
   const startedMs = performance.now();
   const run: RowImport = new RowImport(writer, {
     format: flags.format,
@@ -79,7 +67,7 @@ export async function importRows(
     note,
     onBadRow: (text) => {
       if (failures.length < badRowsShown) failures.push(text);
-      if (dryRun || run.totals.failed <= badRowsShown) say(text);
+      if (dryRun || run.totals.failed <= badRowsShown) command.note(text);
     },
     onPreview: (entry) => {
       if (json || run.totals.imported > previewRows) return;
@@ -91,15 +79,15 @@ export async function importRows(
   const { totals } = run;
   const result = (): object => ({ bucket, dryRun, ...totals, failures, notes });
   const hasWritten = (): boolean => !dryRun && (totals.imported > 0 || writer?.hasUnknown === true);
-  onBegin(() => (hasWritten() ? result() : undefined));
+  command.soFar = () => (hasWritten() ? result() : undefined);
   if (target?.blind === BlindWrite.BLIND_WRITE_ADD_SIBLING)
     note(
       `bucket ${bucket} adds each row as a sibling of existing values. To replace them, use --existing overwrite`,
     );
 
   let drain: NodeJS.Timeout | undefined;
-  void interrupt.whenRequested.then(() => {
-    if (!dryRun) say('finishing the rows that were already read; press Ctrl-C again to quit now');
+  interrupted.addEventListener('abort', () => {
+    if (!dryRun) command.note('finishing the rows that were already read; press Ctrl-C again to quit now');
     drain = setTimeout(() => {
       writer?.stopSending();
       drain = setTimeout(() => writer?.stop(), drainMsMax);
@@ -113,8 +101,6 @@ export async function importRows(
     error = thrown;
   });
   clearTimeout(drain);
-  interrupt.release();
-  progress.clear();
   run.updateDone();
 
   if (error !== undefined && totals.imported + totals.kept + totals.failed === 0 && !hasWritten())
@@ -124,17 +110,17 @@ export async function importRows(
     note(
       `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
     );
-  say(summaryText(run, bucket, dryRun, performance.now() - startedMs));
-  if (dryRun && interrupt.requested) say('interrupted: the rest of the input was not checked');
-  if (!dryRun && (interrupt.requested || error instanceof CallFailure))
-    say(
+  command.note(summaryText(run, bucket, dryRun, performance.now() - startedMs));
+  if (dryRun && interrupted.aborted) command.note('interrupted: the rest of the input was not checked');
+  if (!dryRun && (interrupted.aborted || error instanceof CallFailure))
+    command.note(
       `stopped with the first ${rowsText(totals.done)} complete. To resume: ${resumeCommand(sources, flags, totals.done)}`,
     );
   if (error instanceof CallFailure) throw withOutcome(error, writer?.hasUnknown === true);
   if (error !== undefined) throw error;
   if (json) terminal.out(`${JSON.stringify(result())}\n`);
   if (writer?.hasUnknown === true) return CLIENT_EXIT.unknown;
-  return totals.failed > 0 || interrupt.requested ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
+  return totals.failed > 0 || interrupted.aborted ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
 /** Returns as soon as `signal` is aborted, even if a pipe has nothing to read. */

@@ -4,7 +4,7 @@ import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { encodingOf } from '../../config/text-encoding.ts';
-import { decompressed } from '../export/line-reader.ts';
+import { decompressed, rethrowUnreadable } from '../export/line-reader.ts';
 import { UsageError } from '../output/terminal.ts';
 
 /** An input whose beginning has been read, so that its format can be detected without reading it twice. */
@@ -43,7 +43,7 @@ const signatures: readonly (readonly [string, string])[] = [
 
 /** `encoding` applies unless the file starts with a byte order mark. Throws UsageError. */
 export async function openFile(path: string, encoding: string | undefined): Promise<Input> {
-  const { size } = await stat(path).catch((error: unknown) => rethrow(error, path));
+  const { size } = await stat(path).catch((error: unknown) => rethrowUnreadable(error, path));
   const stream = createReadStream(path);
   const input = await openStream(stream, path, encoding);
   return { ...input, fraction: () => (size > 0 ? Math.min(1, stream.bytesRead / size) : undefined) };
@@ -112,7 +112,7 @@ async function* decode(
     yield text(decoder === undefined ? start : Buffer.alloc(0), true);
   } catch (error) {
     stream.destroy();
-    rethrow(error, name);
+    rethrowUnreadable(error, name);
   }
 }
 
@@ -126,12 +126,6 @@ function decoderFor(
   if (problem !== undefined) throw new UsageError(`${name} ${problem}`);
   const hasMark = /^(\xef\xbb\xbf|\xff\xfe|\xfe\xff)/.test(first);
   return new TextDecoder(hasMark ? encodingOf(start) : (chosen ?? encodingOf(start)), { fatal: true });
-}
-
-function rethrow(error: unknown, name: string): never {
-  const { code, message } = error as NodeJS.ErrnoException;
-  if (code === undefined) throw error;
-  throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
 }
 
 /** Counts line feeds, or carriage returns if the text has no line feed. */

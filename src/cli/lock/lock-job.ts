@@ -2,9 +2,10 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
+import type { Lease } from '../../../clients/typescript/src/lease.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
-import { GRACE, type Lock } from './lock-lease.ts';
+import { GRACE, type LockKey } from './lock-key.ts';
 import type { Watchdog } from './lock-watchdog.ts';
 import { isInForeground, ProcessTree } from './process-tree.ts';
 
@@ -20,18 +21,19 @@ const USER_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
 
 /** Runs the command until it ends, or the lock does. Returns the exit code. */
 export async function runWhileHeld(
-  lock: Lock,
+  lock: LockKey,
+  lease: Lease,
   watchdog: Watchdog,
   words: readonly string[],
   terminal: Terminal,
 ): Promise<number> {
   const [command = '', ...args] = words;
   const env = { ...terminal.environment, [TOKEN_VARIABLE]: String(lock.token), [watchdog.marker]: '1' };
-  const graceMs = lock.ttlMs * GRACE;
+  const graceMs = lease.ttlMs * GRACE;
   const tree = new ProcessTree(process.pid, watchdog.marker);
   let pid: number | undefined;
   // The watchdog acts half a grace period after this process would have, and both send SIGKILL at the same time.
-  const arm = (killAtMs = lock.expiresAtMs - graceMs): void =>
+  const arm = (killAtMs = lease.expiresAtMs - graceMs): void =>
     watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
 
   arm();
@@ -49,9 +51,10 @@ export async function runWhileHeld(
     arm();
     tree.refresh();
   };
-  const isLost = lock.keep(ended.signal, onRenewed).then(async () => {
+  // The margin leaves time to stop the job before the lease expires.
+  const isLost = lease.keep(ended.signal, 2 * graceMs, onRenewed).then(async () => {
     if (ended.signal.aborted) return false;
-    const killAtMs = Math.min(performance.now() + graceMs, lock.expiresAtMs - graceMs);
+    const killAtMs = Math.min(performance.now() + graceMs, lease.expiresAtMs - graceMs);
     arm(killAtMs);
     tree.signal('SIGTERM');
     terminal.err(`error: the lock is lost, so ${command} is stopped\n`);
@@ -74,7 +77,7 @@ export async function runWhileHeld(
     const released = await lock.release();
     if (!isOverdue && released !== 'refused') {
       if (released === 'failed')
-        terminal.err(`warning: the lock could not be released, and frees itself after ${lock.ttlMs} ms\n`);
+        terminal.err(`warning: the lock could not be released, and frees itself after ${lease.ttlMs} ms\n`);
       return code;
     }
     terminal.err(`error: the lock was lost before ${command} ended\n`);

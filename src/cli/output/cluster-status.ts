@@ -1,11 +1,12 @@
 /** The report behind `kindred status`: what each node of a cluster says of itself and of the others. */
 
-import type { Duration } from '../../gen/google/protobuf/duration.ts';
+import { Semaphore } from '../../env/async.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { ClusterClient } from '../client/client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { nodeStateText } from '../client/cluster-nodes.ts';
 import { CallFailure } from '../client/failure.ts';
+import { durationMsOf } from './duration-text.ts';
 import { timestampText } from './response-text.ts';
 
 /** What `status --json` prints. */
@@ -89,19 +90,12 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
   }));
   const members = topology?.nodes ?? [];
   const all = members.length <= allPeersMax;
-  const nodes: NodeReport[] = [];
-  for (let from = 0; from < members.length; from += askedAtOnceMax) {
-    const some = members.slice(from, from + askedAtOnceMax);
-    const asked = some.map(async (node) => {
-      waitingFor.add(node.id);
-      try {
-        return await nodeReport(node, all, client);
-      } finally {
-        waitingFor.delete(node.id);
-      }
-    });
-    nodes.push(...(await Promise.all(asked)));
-  }
+  const semaphore = new Semaphore(askedAtOnceMax);
+  const ask = (node: Node): Promise<NodeReport> => {
+    waitingFor.add(node.id);
+    return nodeReport(node, all, client).finally(() => waitingFor.delete(node.id));
+  };
+  const nodes = await Promise.all(members.map((node) => semaphore.run(() => ask(node))));
   return {
     clusterId: topology?.clusterId ?? '',
     layoutVersion: topology?.epoch ?? 0,
@@ -122,7 +116,7 @@ async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Prom
     weight: node.weight,
     version: node.version,
     upSince: node.upSince === undefined ? null : timestampText(node.upSince),
-    clockSkewMs: msOf(node.clockSkew),
+    clockSkewMs: durationMsOf(node.clockSkew) ?? null,
     ...own,
   };
 }
@@ -130,14 +124,16 @@ async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Prom
 async function ownWords(
   node: Node,
   all: boolean,
-  { tls, token }: ClusterClient,
+  asking: ClusterClient,
 ): Promise<Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error'>> {
-  const client = new ClusterClient([node.address], { timeoutMs: askMs, tls, token });
+  const client = asking.withTimeouts({ timeoutMs: askMs });
   try {
-    const [{ alarms, gauges }, { topology }] = await Promise.all([
-      client.read((one) => one.call(DiagnosticServiceDefinition, 'getNodeStatus', {})),
-      client.read((one) => one.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false })),
-    ]);
+    const [{ alarms, gauges }, { topology }] = await client.at(node.address, false, (one) =>
+      Promise.all([
+        one.call(DiagnosticServiceDefinition, 'getNodeStatus', {}),
+        one.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
+      ]),
+    );
     const sees = (topology?.nodes ?? []).filter(({ id }) => id !== node.id).map(peerReport);
     return { alarms, gauges, sees: all ? sees : sees.filter(({ state }) => state !== 'up'), error: null };
   } catch (error) {
@@ -154,12 +150,8 @@ function peerReport(node: Node): PeerReport {
     state: nodeStateText(node.state),
     reason: node.stateReason,
     phi: node.phi,
-    lastHeartbeatAgoMs: msOf(node.lastHeartbeatAgo),
-    clockSkewMs: msOf(node.clockSkew),
+    lastHeartbeatAgoMs: durationMsOf(node.lastHeartbeatAgo) ?? null,
+    clockSkewMs: durationMsOf(node.clockSkew) ?? null,
     incarnation: node.incarnation,
   };
-}
-
-function msOf(duration: Duration | undefined): number | null {
-  return duration === undefined ? null : duration.seconds * 1000 + duration.nanos / 1e6;
 }

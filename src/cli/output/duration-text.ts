@@ -1,5 +1,6 @@
 /** Durations as people write them: `500ms`, `30s`, `5m`, `1h`, `7d`, `1h30m`. */
 
+import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import { UsageError } from './terminal.ts';
 
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
@@ -39,4 +40,9 @@ export function formatDurationMs(durationMs: number): string {
     if (amount > 0) parts.push(`${amount}${unit}`);
   }
   return `${sign}${parts.slice(0, 2).join(' ')}`;
+}
+
+/** The milliseconds of an optional protobuf duration. */
+export function durationMsOf(duration: Duration | undefined): number | undefined {
+  return duration && duration.seconds * 1000 + duration.nanos / 1e6;
 }

@@ -1,6 +1,6 @@
 /** How a person or a program is told of a failed call, and what to do about it. */
 
-import { type ErrorDetail, errorReasonToJSON } from '../../gen/kindred/v1/types.ts';
+import { errorReasonToJSON } from '../../gen/kindred/v1/types.ts';
 import type { CallFailure } from '../client/failure.ts';
 import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
@@ -27,15 +27,10 @@ export function failureJson(failure: CallFailure): object {
         })),
         field: detail.field,
         context: toBase64Url(detail.context),
-        retryAfterMs: retryAfterMs(detail) ?? null,
+        retryAfterMs: failure.retryAfterMs ?? null,
       }),
     },
   };
-}
-
-function retryAfterMs(detail: ErrorDetail): number | undefined {
-  const { retryAfter } = detail;
-  return retryAfter === undefined ? undefined : retryAfter.seconds * 1000 + retryAfter.nanos / 1e6;
 }
 
 /** What the failed command was about, for the commands that the text suggests. */
@@ -199,7 +194,7 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'REQUEST_ID_REUSED':
       return 'leave --request-id out, or send exactly what was sent with it before';
     case 'NODE_OVERLOADED': {
-      const afterMs = failure.detail === undefined ? undefined : retryAfterMs(failure.detail);
+      const afterMs = failure.retryAfterMs;
       return `try again${afterMs === undefined ? ' later' : ` after ${formatDurationMs(afterMs)}`}, or another node`;
     }
     case 'DISK_FULL':

@@ -39,13 +39,28 @@ export function clusterCommand(flags: RepeatedFlags, ...words: readonly string[]
   return shellCommand(['kindred', ...words, ...targetWords(flags)]);
 }
 
+/** `--dry-run` for `dryRun`. */
+export function optionName(flag: string): string {
+  return `--${flag.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+}
+
+/** The arguments that repeat those of the named flags that were given, in the order of `names`. */
+export function optionWords<Flags>(flags: Flags, ...names: readonly (keyof Flags & string)[]): string[] {
+  return names.flatMap((name) => {
+    const value = flags[name];
+    if (value === undefined || value === false) return [];
+    return value === true ? [optionName(name)] : [optionName(name), String(value)];
+  });
+}
+
+/** `--bucket` unless it is the default, and `--group`. */
+export function bucketWords(flags: RepeatedFlags): string[] {
+  return flags.bucket === 'default' ? optionWords(flags, 'group') : optionWords(flags, 'bucket', 'group');
+}
+
 /** `kindred resolve KEY`, and such, for the key and the cluster that a command line named. */
 export function keyCommand(name: string, key: string, flags: RepeatedFlags): string {
-  const options = [
-    ...(flags.bucket === undefined || flags.bucket === 'default' ? [] : ['--bucket', flags.bucket]),
-    ...(flags.group === undefined ? [] : ['--group', flags.group]),
-    ...targetWords(flags),
-  ];
+  const options = [...bucketWords(flags), ...targetWords(flags)];
   if (flags.base64 === true) return shellCommand(['kindred', name, key, '--base64', ...options]);
   if (flags.hex === true) return shellCommand(['kindred', name, key, '--hex', ...options]);
   // Control characters do not survive pasting. A key that begins with a dash would be taken for an option.
@@ -57,10 +72,7 @@ export function keyCommand(name: string, key: string, flags: RepeatedFlags): str
 
 function targetWords(flags: RepeatedFlags): string[] {
   const { endpoint = [] } = flags;
-  const named = (['cluster', 'ca', 'cert', 'key'] as const).flatMap((name) => {
-    const value = flags[name];
-    return value === undefined ? [] : [`--${name}`, value];
-  });
+  const named = optionWords(flags, 'cluster', 'ca', 'cert', 'key');
   // A token itself is not repeated, because what is printed may be kept.
   const token = flags.token?.startsWith('@') === true ? ['--token', flags.token] : [];
   return [...(endpoint.length === 0 ? [] : ['--endpoint', endpoint.join(',')]), ...named, ...token];

@@ -1,5 +1,6 @@
 /** Waits for the end of a change of the members. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ChangeStep,
   ClusterChange_State,
@@ -18,7 +19,7 @@ export interface WatchOptions {
 
 /** The members and the change, as the first node that answers sees them. Throws CallFailure. */
 export async function askClusterStatus(client: ClusterClient): Promise<ClusterStatus> {
-  const { status } = await client.read((node) => node.call(ClusterServiceDefinition, 'getClusterStatus', {}));
+  const { status } = await client.query(ClusterServiceDefinition, 'getClusterStatus', {});
   if (status === undefined) throw new Error('assertion failed: a status was answered');
   return status;
 }
@@ -44,7 +45,7 @@ export async function watchChange(
     } catch (error) {
       if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;
     }
-    await new Promise((resolve) => setTimeout(resolve, lookMs));
+    await sleep(lookMs);
   }
 }
 

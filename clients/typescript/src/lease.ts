@@ -1,0 +1,136 @@
+/**
+ * The lease protocol behind locks: how to acquire a key that expires, and how to keep it alive. `kindred lock` runs this module on
+ * its own transport, so it must not import gRPC or generated code.
+ *
+ * Only the holder's monotonic clock matters. The holder counts `ttlMs` from when it sent its last successful write. The key expires
+ * later than that, because the servers count from when the write arrived.
+ */
+
+import { backoffMs } from './backoff.ts';
+import { pause, resolvedOrAborted } from './waiting.ts';
+
+/** The outcome of a write by the holder. `refused`: the key is no longer the holder's. `failed`: the outcome is unknown. */
+export type HolderWrite = 'done' | 'refused' | 'failed';
+
+/** A request that failed. */
+export interface LeaseFailure extends Error {
+  readonly reason: string | undefined;
+}
+
+/** The requests that a lease sends for its key. The implementation remembers the request ID and the context of the last put. */
+export interface LeaseKey<Failure extends LeaseFailure> {
+  /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
+  put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
+  /** Extends the key's lifetime. `renewal` is absent while the lease is still being acquired, and only then may the call throw. */
+  touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
+  /** Whether the write that failed may have been applied. */
+  isUncertain(failure: Failure): boolean;
+  /** Whether a node restart, a leader change or an overload can cause this error. */
+  isTransient(error: unknown, isFirstTry: boolean): error is Failure;
+}
+
+export interface AcquireOptions<Failure> {
+  readonly ttlMs: number;
+  /** How long to keep trying. */
+  readonly waitMs: number;
+  readonly signal?: AbortSignal | undefined;
+  /** Called for the first of a series of transient failures, if the wait continues. */
+  readonly onFailing?: (failure: Failure) => void;
+}
+
+/** The wait ended without the lease. */
+export interface NotAcquired<Failure> {
+  /** Why the last try failed. Undefined if another client held the key. */
+  readonly failure: Failure | undefined;
+  /** Whether one of the puts may have been applied. */
+  readonly isUncertain: boolean;
+  readonly tries: number;
+}
+
+/** A lease is renewed after this fraction of its lifetime, so that two renewals may fail. */
+const renewAfter = 0.3;
+
+/** A lease that has been acquired. It expires unless `keep` is running. */
+export class Lease {
+  readonly ttlMs: number;
+  readonly #key: Pick<LeaseKey<LeaseFailure>, 'touch'>;
+  /** When the last successful put or touch was sent. */
+  #renewedMs: number;
+
+  constructor(key: Pick<LeaseKey<LeaseFailure>, 'touch'>, ttlMs: number, sentMs: number) {
+    this.ttlMs = ttlMs;
+    this.#key = key;
+    this.#renewedMs = sentMs;
+  }
+
+  /** When the lease ends unless it is renewed, by `performance.now()`. */
+  get expiresAtMs(): number {
+    return this.#renewedMs + this.ttlMs;
+  }
+
+  /** Renews the lease until `signal` is aborted. Resolves earlier if the lease is lost, or has only `marginMs` left. */
+  async keep(signal: AbortSignal, marginMs = 0, onRenewed?: () => void): Promise<void> {
+    const intervalMs = this.ttlMs * renewAfter;
+    let nextMs = this.#renewedMs + intervalMs;
+    for (;;) {
+      const giveUpMs = this.expiresAtMs - marginMs;
+      await pause(Math.min(nextMs, giveUpMs) - performance.now(), signal);
+      const sentMs = performance.now();
+      const leftMs = giveUpMs - sentMs;
+      if (signal.aborted || leftMs <= 0) return;
+      const touch = this.#key.touch({ timeoutMs: Math.min(intervalMs, leftMs), signal });
+      const outcome = await resolvedOrAborted(touch, signal, leftMs);
+      if (outcome === undefined || outcome === 'refused') return;
+      if (outcome === 'done') {
+        this.#renewedMs = sentMs;
+        onRenewed?.();
+      }
+      nextMs = outcome === 'done' ? sentMs + intervalMs : performance.now() + intervalMs / 10;
+    }
+  }
+}
+
+/** Waits until the key is free and acquires it. Transient failures don't end the wait, and all others are thrown. */
+export async function acquireLease<Failure extends LeaseFailure>(
+  key: LeaseKey<Failure>,
+  { ttlMs, waitMs, signal = new AbortController().signal, onFailing }: AcquireOptions<Failure>,
+): Promise<Lease | NotAcquired<Failure>> {
+  const waitUntilMs = performance.now() + waitMs;
+  /** An earlier put may have acquired the key. Retrying with its request ID finds out. */
+  let isUncertain = false;
+
+  async function tryOnce(): Promise<Lease | undefined> {
+    const isRetry = isUncertain;
+    const putSentMs = performance.now();
+    const put = await key.put(isRetry).catch((failure: Failure) => {
+      isUncertain = failure.reason !== 'REQUEST_FORGOTTEN' && (isRetry || key.isUncertain(failure));
+      throw failure;
+    });
+    isUncertain = put !== 'held';
+    if (put === 'held') return undefined;
+    const nowMs = performance.now();
+    if (put === 'applied' && !isRetry && nowMs < putSentMs + ttlMs * renewAfter)
+      return new Lease(key, ttlMs, putSentMs);
+    // A replayed or slow response can arrive after the lease has ended, so only a touch proves that it is still held.
+    const touch = await key.touch();
+    isUncertain = touch === 'failed';
+    return touch === 'done' ? new Lease(key, ttlMs, nowMs) : undefined;
+  }
+
+  let wasFailing = false;
+  for (let tries = 1; ; tries++) {
+    let failure: Failure | undefined;
+    try {
+      const lease = await tryOnce();
+      if (lease !== undefined) return lease;
+    } catch (error) {
+      if (!key.isTransient(error, tries === 1)) throw error;
+      failure = error;
+    }
+    const leftMs = waitUntilMs - performance.now();
+    if (leftMs <= 0) return { failure, isUncertain, tries };
+    if (failure !== undefined && !wasFailing) onFailing?.(failure);
+    wasFailing = failure !== undefined;
+    await pause(Math.min(leftMs, backoffMs(tries, Math.random())), signal);
+  }
+}

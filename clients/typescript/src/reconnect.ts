@@ -1,0 +1,46 @@
+/**
+ * The retry loop of streams that resume where they were interrupted. The `kindred` command runs this module on its own transport, so
+ * it must not import gRPC or generated code.
+ */
+
+import { backoffMs } from './backoff.ts';
+import { pause } from './waiting.ts';
+
+/** A stream that can be opened again after its last message. */
+export interface ResumableStream<Message, Failure> {
+  /** Connects within `connectMs`, yields the messages of one call, and returns why the call ended. */
+  open(connectMs: number): AsyncGenerator<Message, Failure, undefined>;
+  /** The shortest wait before the next call, or undefined if the failure is permanent. */
+  retryAfterMs(failure: Failure): number | undefined;
+}
+
+/**
+ * Yields the messages of one call after another. Returns the last failure if it is permanent, or if no message has arrived for
+ * `timeoutMs` since the interruption. `failures` counts the calls since the last message. Aborting `signal` only cuts the backoff
+ * short, so `open` must then report a permanent failure.
+ */
+export async function* reconnecting<Message, Failure>(
+  stream: ResumableStream<Message, Failure>,
+  timeoutMs: number,
+  signal: AbortSignal,
+): AsyncGenerator<Message, { readonly failure: Failure; readonly failures: number }, undefined> {
+  let failures = 0;
+  let giveUpMs = performance.now() + timeoutMs;
+  for (;;) {
+    let failure!: Failure;
+    // `for await` closes the call when the consumer leaves, but discards the return value.
+    async function* call(): AsyncGenerator<Message, void, undefined> {
+      failure = yield* stream.open(giveUpMs - performance.now());
+    }
+    for await (const message of call()) {
+      failures = 0;
+      yield message;
+    }
+    if (failures === 0) giveUpMs = performance.now() + timeoutMs;
+    failures += 1;
+    const atLeastMs = stream.retryAfterMs(failure);
+    const waitMs = backoffMs(failures, Math.random(), atLeastMs);
+    if (atLeastMs === undefined || performance.now() + waitMs >= giveUpMs) return { failure, failures };
+    await pause(waitMs, signal);
+  }
+}

@@ -1,0 +1,190 @@
+/** Reads the response messages of a gRPC call from its HTTP/2 stream, and determines how the call ended. */
+
+import { type ClientHttp2Stream, constants, type Http2Session, type IncomingHttpHeaders } from 'node:http2';
+import { MessageReader } from '../../grpc/framing.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
+
+/** How a call without an answer ended. */
+export interface CallEnd {
+  /** Name of the gRPC code: `UNAVAILABLE`. */
+  readonly code: string;
+  readonly message: string;
+  /** The bytes of a `google.rpc.Status`, where the server sent one. */
+  readonly status?: Uint8Array | undefined;
+  /** The server did not look at the request. */
+  readonly isRejected?: true;
+}
+
+/** Answers larger than gRPC's 4 MiB: a key may hold 8 MiB of siblings. */
+export const RESPONSE_BYTES_MAX: number = 16 * 1024 * 1024;
+
+/** Codes for answers of HTTP servers (https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md). */
+const codeOfHttpStatus: ReadonlyMap<number, string> = new Map([
+  [400, 'INTERNAL'],
+  [401, 'UNAUTHENTICATED'],
+  [403, 'PERMISSION_DENIED'],
+  [404, 'UNIMPLEMENTED'],
+  [429, 'UNAVAILABLE'],
+  [502, 'UNAVAILABLE'],
+  [503, 'UNAVAILABLE'],
+  [504, 'UNAVAILABLE'],
+]);
+const codeOfReset: ReadonlyMap<number, string> = new Map([
+  [constants.NGHTTP2_CANCEL, 'CANCELLED'],
+  [constants.NGHTTP2_ENHANCE_YOUR_CALM, 'RESOURCE_EXHAUSTED'],
+  [constants.NGHTTP2_INADEQUATE_SECURITY, 'PERMISSION_DENIED'],
+]);
+
+/** Collects the messages and the status of one call. */
+class ResponseReader {
+  /** The complete messages that the caller hasn't taken yet. */
+  readonly messages: Uint8Array[] = [];
+  /** Resolves when the stream has closed, with undefined if the call succeeded. */
+  readonly ended: Promise<CallEnd | undefined>;
+  readonly #stream: ClientHttp2Stream;
+  readonly #bytesMax: number;
+  readonly #reader: MessageReader;
+  readonly #headers: IncomingHttpHeaders = {};
+  #canceled: CallEnd | undefined;
+
+  constructor(stream: ClientHttp2Stream, bytesMax: number) {
+    this.#stream = stream;
+    this.#bytesMax = bytesMax;
+    this.#reader = new MessageReader(bytesMax, (message) => this.messages.push(message));
+    const { session } = stream;
+    const headers = this.#headers;
+    let error: Error | undefined;
+    stream.on('response', (first) => Object.assign(headers, first));
+    stream.on('trailers', (last) => Object.assign(headers, last));
+    stream.on('error', (cause) => {
+      error = cause;
+    });
+    this.ended = new Promise((resolve) =>
+      stream.once('close', () => {
+        if (this.#canceled !== undefined || headers['grpc-status'] === '0') resolve(this.#canceled);
+        else resolve(reportedFailure(headers) ?? brokenOff(stream, session, error));
+      }),
+    );
+  }
+
+  read(chunk: Buffer): void {
+    // The body of an HTTP error page, such as a proxy's, holds no messages.
+    if (this.#canceled !== undefined || Number(this.#headers[':status']) !== 200) return;
+    const fault = this.#reader.read(chunk);
+    if (fault?.kind === 'compressed') this.cancel(malformed);
+    else if (fault !== undefined) {
+      const message = `Received message larger than max (${fault.bytes} vs ${this.#bytesMax})`;
+      this.cancel({ code: 'RESOURCE_EXHAUSTED', message });
+    }
+  }
+
+  cancel(end: CallEnd): void {
+    this.#canceled ??= end;
+    this.#stream.close(constants.NGHTTP2_CANCEL);
+  }
+}
+
+const malformed: CallEnd = {
+  code: 'INTERNAL',
+  message: 'the answer is not one whole message without compression',
+};
+
+/** The message that answers the call on `stream`, or how the call ended. `giveUp` cancels it, and it ends with `tooLate`. */
+export async function receiveResponse(
+  stream: ClientHttp2Stream,
+  giveUp: AbortSignal,
+  tooLate: string,
+): Promise<Uint8Array | CallEnd> {
+  const response = new ResponseReader(stream, RESPONSE_BYTES_MAX);
+  const onGiveUp = (): void => response.cancel({ code: 'DEADLINE_EXCEEDED', message: tooLate });
+  // A process that stood still may find its time over before it has sent anything.
+  if (giveUp.aborted) onGiveUp();
+  giveUp.addEventListener('abort', onGiveUp);
+  stream.on('data', (chunk: Buffer) => {
+    response.read(chunk);
+    if (response.messages.length > 1) response.cancel(malformed);
+  });
+  const end = await response.ended;
+  giveUp.removeEventListener('abort', onGiveUp);
+  return end ?? response.messages[0] ?? malformed;
+}
+
+export interface StreamOptions {
+  /** Cancels the call, which then ends without an error. */
+  readonly stop: AbortSignal;
+  /** A server that sends no message for this long is considered dead, and its connection is dropped. Default: no limit. */
+  readonly silentMsMax?: number;
+  /** The size limit of a response message. Default: {@link RESPONSE_BYTES_MAX}. */
+  readonly bytesMax?: number;
+}
+
+/**
+ * Yields the response messages, and returns how the call ended: undefined if it succeeded. Nothing is read ahead of the consumer,
+ * and the consumer's own time doesn't count as silence.
+ */
+export async function* receiveMessages(
+  stream: ClientHttp2Stream,
+  { silentMsMax, bytesMax = RESPONSE_BYTES_MAX }: StreamOptions,
+): AsyncGenerator<Uint8Array, CallEnd | undefined> {
+  const response = new ResponseReader(stream, bytesMax);
+  const onSilence = (): void =>
+    stream.session?.destroy(new Error(`the server has said nothing for ${silentMsMax} ms`));
+  const listen = () => (silentMsMax === undefined ? undefined : setTimeout(onSilence, silentMsMax));
+  let silence = listen();
+  try {
+    for await (const chunk of stream) {
+      clearTimeout(silence);
+      response.read(chunk as Buffer);
+      yield* response.messages.splice(0);
+      silence = listen();
+    }
+  } catch {
+    // `response.ended` reports why the stream broke.
+  } finally {
+    clearTimeout(silence);
+    stream.close(constants.NGHTTP2_CANCEL);
+  }
+  return await response.ended;
+}
+
+/**
+ * How a call ended on which the server did not have the last word. Node says `cancelled` of streams that lose their connection.
+ */
+function brokenOff(
+  { rstCode }: ClientHttp2Stream,
+  session: Http2Session | undefined,
+  error: Error | undefined,
+): CallEnd {
+  // RFC 9113, 8.7: the server has processed nothing of such a stream.
+  if (rstCode === constants.NGHTTP2_REFUSED_STREAM)
+    return { code: 'UNAVAILABLE', message: 'the server takes no more calls', isRejected: true };
+  if (session === undefined || session.closed || session.destroyed)
+    return { code: 'UNAVAILABLE', message: error?.message ?? 'Connection dropped' };
+  const code = codeOfReset.get(rstCode ?? 0) ?? 'INTERNAL';
+  return { code, message: `the server ended the call without a status (HTTP/2 code ${rstCode})` };
+}
+
+/** The failure that the response headers and trailers report, if any. */
+function reportedFailure(headers: IncomingHttpHeaders): CallEnd | undefined {
+  const code = headers['grpc-status'];
+  if (code === undefined) {
+    // A number, whatever the types of Node say.
+    const http = Number(headers[':status'] ?? 200);
+    if (http === 200) return undefined;
+    return { code: codeOfHttpStatus.get(http) ?? 'UNKNOWN', message: `Received HTTP status code ${http}` };
+  }
+  const details = headers['grpc-status-details-bin'];
+  return {
+    code: codeText(Number(code)),
+    message: decoded(String(headers['grpc-message'] ?? '')),
+    status: details === undefined ? undefined : Buffer.from(String(details), 'base64'),
+  };
+}
+
+function decoded(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text; // Made by somebody else, and good enough as it is.
+  }
+}

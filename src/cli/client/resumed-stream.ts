@@ -1,0 +1,91 @@
+/** Streams that outlive their node. They continue after their last message, through another endpoint or after a restart. */
+
+import { reconnecting } from '../../../clients/typescript/src/reconnect.ts';
+import { KeyValueServiceDefinition, type ScanRequest, type ScanResponse } from '../../gen/kindred/v1/kv.ts';
+import type { ClusterClient } from './client.ts';
+import { CallFailure } from './failure.ts';
+
+/** A stream fails if it has been interrupted for this long. */
+const interruptedMsMax = 60_000;
+
+interface ResumeOptions<Message> {
+  readonly stop: AbortSignal;
+  /** Starts a call that continues after the last message. */
+  open(endpoint: string): AsyncIterable<Message>;
+  isTransient(failure: CallFailure): boolean;
+  /** Keep trying even if no endpoint accepts the stream at first. By default, that counts as a permanent failure. */
+  readonly waitsForFirst?: boolean;
+}
+
+/**
+ * Yields messages until `stop` is aborted. Tries the endpoints in turn, and backs off after each round. Throws CallFailure for a
+ * permanent failure, and when the stream has been interrupted for too long.
+ */
+export async function* resumedStream<Message>(
+  { endpoints }: ClusterClient,
+  { stop, open, isTransient, waitsForFirst = false }: ResumeOptions<Message>,
+): AsyncGenerator<Message, void, undefined> {
+  let mayRetry = waitsForFirst;
+
+  /** Returns the last failure, or undefined if every node ended its call normally. */
+  async function* round(): AsyncGenerator<Message, CallFailure | undefined, undefined> {
+    let last: CallFailure | undefined;
+    for (const endpoint of endpoints) {
+      if (stop.aborted) break;
+      try {
+        for await (const message of open(endpoint)) {
+          mayRetry = true;
+          yield message;
+        }
+      } catch (error) {
+        if (!(error instanceof CallFailure) || !(stop.aborted || isTransient(error))) throw error;
+        last = error;
+      }
+    }
+    return last;
+  }
+
+  const retryAfterMs = (failure: CallFailure | undefined): number | undefined =>
+    stop.aborted || (failure !== undefined && !mayRetry) ? undefined : (failure?.retryAfterMs ?? 0);
+  while (!stop.aborted) {
+    const { failure } = yield* reconnecting({ open: round, retryAfterMs }, interruptedMsMax, stop);
+    if (failure !== undefined && !stop.aborted) throw failure;
+  }
+}
+
+/** A node usually reports a scan's progress every second. */
+const scanSilentMsMax = 60_000;
+/** Too few replicas responded, or the nodes are busy. */
+const transientScanCodes: readonly string[] = [
+  'UNAVAILABLE',
+  'ABORTED',
+  'DEADLINE_EXCEEDED',
+  'RESOURCE_EXHAUSTED',
+];
+
+/**
+ * Yields the messages of a scan until it is done, reaches its limit, or `stop` is aborted. Advances the resume token and the limit
+ * of `request` as it goes. Throws CallFailure, immediately if no node accepts the scan at first.
+ */
+export async function* resumedScan(
+  client: ClusterClient,
+  request: ScanRequest,
+  stop: AbortSignal,
+): AsyncGenerator<ScanResponse, void, undefined> {
+  const messages = resumedStream(client, {
+    stop,
+    open: (endpoint) =>
+      client.stream(endpoint, KeyValueServiceDefinition, 'scan', [request], {
+        stop,
+        silentMsMax: scanSilentMsMax,
+      }),
+    isTransient: (failure) => failure.isOfThisEndpoint || transientScanCodes.includes(failure.code),
+  });
+  const hasLimit = request.limit > 0;
+  for await (const message of messages) {
+    yield message;
+    request.resumeToken = message.resumeToken;
+    if (hasLimit) request.limit -= message.rows.length;
+    if (message.done || (hasLimit && request.limit === 0)) return;
+  }
+}
