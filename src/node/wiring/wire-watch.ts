@@ -67,7 +67,7 @@ export function wireWatches(
     flush: () => replica.store.flush(),
     compare: (peer, replication, keys) =>
       keys === undefined
-        ? antiEntropy.compare({ ...exchange, peer, replication, isStopped: () => false }, noCounts())
+        ? antiEntropy.compare({ ...exchange, peer, replication }, noCounts())
         : antiEntropy.compareKeys(peer, replication, keys),
   });
   const shares = new FollowedShares(shared.self, shared.layout);
