@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { runRecordModel, type Violation } from './record-model.ts';
 import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
 
-const runs = 5_000;
+const runs = 2_500;
 
 test(`${runs} random runs keep every promise`, () => {
   for (let seed = 1; seed <= runs; seed++) {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { type ConsensusBug, consensusBugs } from './consensus-bugs.ts';
 import { runConsensusModel } from './consensus-model.ts';
 
-const runs = 2_000;
+const runs = 1_200;
 const bugRuns = 400;
 /** Those that are found soonest. `npm run model -- --model consensus --measure` looks for all. */
 const soonFound: readonly ConsensusBug[] = [

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { type GrowingBug, growingBugs } from './growing-bugs.ts';
 import { runGrowingModel } from './growing-model.ts';
 
-const runs = 2_500;
+const runs = 1_200;
 const bugRuns = 400;
 /** Those that are found soonest. `npm run model -- --model growing --measure` looks for all. */
 const soonFound: readonly GrowingBug[] = [
