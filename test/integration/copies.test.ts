@@ -1,11 +1,11 @@
-/** A bucket gets more copies and then fewer, while clients read and write: real processes, changed by the command line. */
+/** The CLI raises and then lowers the replication factor of a bucket while a client reads and writes. */
 
-import { PassThrough } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { runKindred } from '../../src/cli/program.ts';
 import { BlindWrite, ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { MovingCluster, newPlaces, type StartedNode } from '../support/clusters/moving-cluster.ts';
+import { until } from '../support/clusters/real-cluster.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const unavailable = 14;
 const keys = 60;
@@ -16,23 +16,13 @@ const at = (value: ConsistencyLevel) => ({ strength: { $case: 'consistency', val
 const quorum = at(ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
 const all = at(ConsistencyLevel.CONSISTENCY_LEVEL_ALL);
 
-async function kindred({ ports }: RealNode, ...args: readonly string[]): Promise<string> {
-  let out = '';
-  const keep = (text: string | Uint8Array): void => {
-    out += String(text);
-  };
-  const terminal = { stdin: new PassThrough(), out: keep, err: () => {} };
-  const environment = { KINDRED_ENDPOINT: `127.0.0.1:${ports.client}` };
-  const code = await runKindred(
-    args,
-    { ...terminal, outIsTerminal: false, errIsTerminal: false, columns: 100, environment },
-    { version: '1' },
-  );
-  expect(code, out).toBe(0);
+async function kindred({ address }: StartedNode, ...args: readonly string[]): Promise<string> {
+  const { code, out, err } = await runCommandLine(address, args);
+  expect(code, err).toBe(0);
   return out;
 }
 
-async function valuesOf({ keyValue }: RealNode, name: string, options: typeof quorum | typeof all) {
+async function valuesOf({ keyValue }: StartedNode, name: string, options: typeof quorum | typeof all) {
   const { versions } = await keyValue.get({ key: keyOf(name), options });
   const values = versions.flatMap(({ body }) => (body?.$case === 'value' ? body.value.data?.toString() : []));
   return values.sort().join();
@@ -50,8 +40,10 @@ async function untilAvailable<Result>(call: () => Promise<Result>): Promise<Resu
 }
 
 test('keys stay whole and readable while their bucket gets three copies, and then two', async () => {
-  await using cluster = await RealCluster.start({ flags: [...quickFlags, '--replication', '1'] });
-  const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
+  const cluster = new MovingCluster({ cluster: { id: 'shop', partitions: 16, replication: 1 } });
+  const places = await newPlaces();
+  await cluster.startAll(places);
+  const [n1, n2, n3] = [cluster.get('n1'), cluster.get('n2'), cluster.get('n3')];
   const { keyValue } = n1;
   const put = (name: string, value: string, more = {}) =>
     untilAvailable(() => keyValue.put({ key: keyOf(name), value: { data: Buffer.from(value) }, ...more }));
@@ -61,7 +53,7 @@ test('keys stay whole and readable while their bucket gets three copies, and the
   await put('deleted', 'old');
   await keyValue.delete({ key: keyOf('deleted') });
   await put('mortal', 'short', { expiry: { $case: 'ttl', value: { seconds: 3_600, nanos: 0 } } });
-  const expireTimeOf = async (node: RealNode) =>
+  const expireTimeOf = async (node: StartedNode) =>
     (await node.keyValue.get({ key: keyOf('mortal'), options: all })).versions[0]?.expireTime;
   const expireTime = await expireTimeOf(n1);
   expect(expireTime).toBeDefined();
@@ -82,21 +74,21 @@ test('keys stay whole and readable while their bucket gets three copies, and the
   await client;
 
   // Each key has a quorum without the node that had the only copy of a third of them.
-  await n1.kill('SIGKILL');
-  const isWhole = async (node: RealNode, options: typeof quorum | typeof all): Promise<void> => {
+  await cluster.stop('n1');
+  const isWhole = async (node: StartedNode, options: typeof quorum | typeof all): Promise<void> => {
     for (let i = 0; i < written; i++) expect(await valuesOf(node, `k${i}`, options)).toBe(`v${i}`);
     expect(await valuesOf(node, 'siblings', options)).toBe('one,two');
     expect(await valuesOf(node, 'deleted', options)).toBe('');
   };
   await until(async () => (await valuesOf(n2, 'k0', quorum)) === 'v0');
   await isWhole(n2, quorum);
-  n1.start();
-  await cluster.ready();
+  const restarted = await cluster.start('n1', places);
+  await cluster.connected('n1', 'n2', 'n3');
   expect(await expireTimeOf(n3)).toEqual(expireTime);
 
-  await kindred(n1, 'bucket', 'update', 'default', '--replication', '2', '--watch');
+  await kindred(restarted, 'bucket', 'update', 'default', '--replication', '2', '--watch');
   await isWhole(n3, all);
-  expect(await expireTimeOf(n1)).toEqual(expireTime);
+  expect(await expireTimeOf(restarted)).toEqual(expireTime);
   const buckets = JSON.parse(await kindred(n2, 'buckets', '--json'));
   expect(buckets).toMatchObject({ buckets: [{ name: 'default', replication: 2 }] });
   const exported = JSON.parse(await kindred(n2, 'cluster', 'export', '--json'));

@@ -1,11 +1,10 @@
 /** A bucket is deleted while one of its nodes is down and another one keeps hints for it, and its name is used again. */
 
-import { createClient } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
-import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { MovingCluster, newPlaces } from '../support/clusters/moving-cluster.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 
 const failedPrecondition = 9;
 const notFound = 5;
@@ -13,10 +12,11 @@ const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTE
 const keyOf = (number: number) => ({ bucket: 'sessions', key: Buffer.from(`k${number}`) });
 
 test('no old value comes back when the name of a deleted bucket is used again', async () => {
-  const times = ['--set', 'timeouts.request_ms=1000', '--set', 'timeouts.request_ms_max=1000'];
-  await using cluster = await RealCluster.start({ flags: [...quickFlags, ...times] });
-  const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
-  const admin = createClient(ClusterServiceDefinition, n1.channel);
+  const cluster = new MovingCluster({ timeouts: { request_ms: 1_000, request_ms_max: 1_000 } });
+  const places = await newPlaces();
+  await cluster.startAll(places);
+  const [n1, n2] = [cluster.get('n1'), cluster.get('n2')];
+  const admin = n1.cluster;
   const create = () => admin.createBucket({ name: 'sessions', settings: {} });
   const value = { data: Buffer.from('old') };
   await create();
@@ -24,9 +24,9 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   await admin.createBucket({ name: 'carts', settings: {} });
   await admin.deleteBucket({ name: 'carts' });
   for (let i = 0; i < 15; i++) await n1.keyValue.put({ key: keyOf(i), value });
-  await n3.kill('SIGKILL');
+  await cluster.stop('n3');
   for (let i = 15; i < 30; i++) await n1.keyValue.put({ key: keyOf(i), value });
-  const hints = async () => (await n1.diagnostics.getNodeStatus({})).gauges['hints_pending'];
+  const hints = async () => (await n1.diagnostic.getNodeStatus({})).gauges['hints_pending'];
   await until(async () => (await hints()) !== 0);
 
   await admin.deleteBucket({ name: 'sessions' });
@@ -40,8 +40,8 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   await until(async () => (await hints()) === 0);
   expect(await isNameFree()).toBe(false);
 
-  n3.start();
-  await cluster.ready();
+  const n3 = await cluster.start('n3', places);
+  await cluster.connected('n1', 'n2', 'n3');
   await until(isNameFree);
   await create();
   for (let i = 0; i < 30; i++) {

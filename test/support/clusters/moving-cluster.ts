@@ -45,8 +45,11 @@ export class MovingCluster {
   /** By the name of their data directories. */
   readonly #running = new Map<string, StartedNode>();
   readonly #ended = Promise.withResolvers<void>();
+  readonly #settings: Readonly<Record<string, unknown>>;
 
-  constructor() {
+  /** `settings` replaces sections of every node's configuration file. */
+  constructor(settings: Readonly<Record<string, unknown>> = {}) {
+    this.#settings = settings;
     onTestFinished(async () => {
       this.#ended.resolve();
       await this.stop(...this.#running.keys());
@@ -73,6 +76,7 @@ export class MovingCluster {
       storage: { path: join(this.#folder, directory) },
       tls: { ...credentials.files, clients: 'off', metrics: 'off', peers: 'required' },
       anti_entropy: { interval_ms: 500 },
+      ...this.#settings,
     };
     const parsed = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } }).config;
     const log = silentLogger();
