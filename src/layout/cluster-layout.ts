@@ -1,11 +1,12 @@
 /**
- * The single source for the layout: who the members are, which buckets exist, and which nodes own a key. Everything else asks
- * this object each time, and nothing else reads these parts of the configuration.
+ * The single source of truth for the members, the buckets and the replicas of each key. Other code queries this object every time,
+ * and never reads these parts of the configuration.
  *
- * The layout follows the cluster map (core/layout/cluster-map.ts). Map 1 comes from the configuration, which a node refuses if
- * its data belong to another layout (core/layout/written-layout.ts). Later maps are adopted while the node runs.
+ * The layout follows the cluster map (core/cluster-map/cluster-map.ts). Map 1 comes from the configuration, which a node rejects if
+ * its data was written under a different layout (core/layout/written-layout.ts). Later maps are adopted at runtime.
  *
- * Addresses are the exception: this node's own comes from its configuration, and a peer's may be newer than the map (`relocate`).
+ * Addresses are the exception. This node's address comes from its configuration, and a peer's may be newer than the map
+ * (`relocate`).
  */
 
 import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
@@ -32,33 +33,29 @@ import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/w
 
 type Replicas = readonly NodeId[];
 
-/** The owners of every partition, for buckets of one class (core/layout/owner-class.ts). */
+/** The replicas of every partition for one owner class. */
 interface Owners {
   readonly present: Placement;
-  /** During a change: who owns the keys in the other arrangement. */
+  /** The placement in the other arrangement of a membership change. */
   readonly other: Placement | undefined;
-  /** For each partition, created when it is first needed. */
+  /** Filled lazily. */
   readonly byPartition: (PartitionOwners | undefined)[];
   /**
-   * The same objects, by the homes in the present and in the other arrangement. A small cluster has few different ones, and they
-   * stay in the processor's cache.
+   * The same objects, interned by their replicas in both arrangements. A small cluster has few distinct ones, so they stay in the
+   * CPU cache.
    */
   readonly byReplicas: Map<Replicas, Map<Replicas | undefined, PartitionOwners>>;
 }
 
 export class ClusterLayout implements Layout {
-  /** This node. */
   readonly self: MemberConfig;
   readonly partitions: number;
   readonly hash64: Hash64;
   readonly #buckets = new Map<string, Bucket>();
-  /** All buckets by name. The same object under every map. */
+  /** All buckets by name. The object stays the same when the map changes. */
   readonly buckets: ReadonlyMap<string, Bucket> = this.#buckets;
   readonly #classes = new Map<string, { readonly replication: OwnerClass }>();
-  /**
-   * The class of each bucket (core/layout/owner-class.ts), which is its N unless that is changing. Methods with a parameter
-   * `replication` take such a class. This is the same object under every map.
-   */
+  /** The owner class of each bucket. The object stays the same when the map changes. */
   readonly classes: ReadonlyMap<string, { readonly replication: OwnerClass }> = this.#classes;
   readonly #listeners: ((map: ClusterMap, before: ClusterMap) => void)[] = [];
   readonly #relocationListeners: (() => void)[] = [];
@@ -68,17 +65,15 @@ export class ClusterLayout implements Layout {
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
   #owners = new Map<number, Owners>();
-  /** See `changedPartitions`. Remembered, because checking all partitions delays clients. */
+  /** Caches `changedPartitions`, because checking all partitions delays clients. */
   readonly #changed = new Map<number, readonly ChangedPartition[]>();
-  /**
-   * By everything that determines them. The steps of a change use the same tables, and building one takes some ten milliseconds.
-   */
+  /** Caches placements by their inputs. Each takes about 10 ms to build, and all phases of a change use the same ones. */
   #placements = new Map<string, Placement>();
   #serving: number;
   #newest: number;
   #later = Promise.withResolvers<void>();
 
-  /** Begins with map 1. */
+  /** Starts with map 1. */
   constructor(config: Pick<Config, 'node' | 'members' | 'cluster' | 'buckets'>, hash64: Hash64) {
     const own = config.members.find(({ id }) => id === config.node);
     assert(own !== undefined, `${config.node} is a member`);
@@ -91,54 +86,50 @@ export class ClusterLayout implements Layout {
     this.#take(this.#map);
   }
 
-  /** The map that this node serves by. */
   get map(): ClusterMap {
     return this.#map;
   }
 
-  /** The same map with the addresses at which the members are now. It is not the decided map, so nodes must not store it. */
+  /** The map with the members' current addresses. It's not the agreed map, so it must not be stored. */
   get locatedMap(): ClusterMap {
     return mapAt(this.#map, ({ id }) => (id === this.self.id ? this.self : this.#relocated.get(id)));
   }
 
-  /** The peers that are at another address than the map says. */
+  /** The peers whose address differs from the map. */
   get relocated(): ReadonlyMap<string, MemberAddress> {
     return this.#relocated;
   }
 
-  /** The number of that map. */
   get version(): number {
     return this.#map.number;
   }
 
-  /**
-   * Calls are served only if they were placed by the map with this number. 0: a newer map is being stored, and no call is served.
-   */
+  /** The map version that calls must use to be served. It's 0 while a newer map is being stored, and no call is served then. */
   get serving(): number {
     return this.#serving;
   }
 
-  /** The number of the newest map that this node has, even if it is still being stored. */
+  /** The version of this node's newest map, even if that map is still being stored. */
   get newest(): number {
     return this.#newest;
   }
 
-  /** All members, including this node, sorted by id. During a change this includes nodes that join or leave. */
+  /** All members sorted by ID, including this node and any that are joining or leaving. */
   get members(): readonly MemberConfig[] {
     return this.#members;
   }
 
-  /** All members but this node. */
+  /** All members except this node. */
   get others(): readonly MemberConfig[] {
     return this.#others;
   }
 
-  /** N for buckets without a setting of their own. */
+  /** The default replication factor. */
   get replication(): number {
     return this.#map.replication;
   }
 
-  /** The step of the change that is under way. */
+  /** The phase of the membership change in progress. */
   get step(): ChangeStep | undefined {
     return this.#map.change?.step;
   }
@@ -154,28 +145,25 @@ export class ClusterLayout implements Layout {
     return member;
   }
 
-  /** The bucket of a record. `undefined`: it was deleted, or the bytes are not a record key. */
+  /** Returns `undefined` if the bucket was deleted or the bytes aren't a record key. */
   bucketOf(recordKey: Uint8Array): Bucket | undefined {
     return this.buckets.get(bucketNameOf(recordKey));
   }
 
-  /** The existing classes, ascending. */
+  /** The owner classes in use, in ascending order. */
   get classNumbers(): readonly OwnerClass[] {
     return [...new Set([...this.classes.values()].map(({ replication }) => replication))].sort(
       (a, b) => a - b,
     );
   }
 
-  /** The class of a bucket now. `undefined`: there is no such bucket any more. */
+  /** Returns `undefined` if the bucket doesn't exist. */
   readonly ownerClassOf = (bucket: string): OwnerClass | undefined => this.#classes.get(bucket)?.replication;
 
-  /**
-   * The present owners of each partition, for buckets with this many copies. There is one table for each number and map, built
-   * when it is first needed.
-   */
+  /** Returns the current placement of an owner class. It's built on first use. */
   readonly placementFor = (replication: number): Placement => this.#ownersFor(replication).present;
 
-  /** Who counts for a partition, and for what. Returns the same object every time under one map. */
+  /** Returns the replicas of a partition and their roles. The object stays the same until the map changes. */
   readonly ownersOf = (replication: number, partition: PartitionId): PartitionOwners => {
     const { present, other, byPartition, byReplicas } = this.#ownersFor(replication);
     const known = byPartition[partition];
@@ -188,7 +176,7 @@ export class ClusterLayout implements Layout {
     return owners;
   };
 
-  /** The partitions of which a node owns a copy, will get one, or still has to hand one over, ascending. */
+  /** Returns the partitions that a node stores, is gaining or still has to transfer, in ascending order. */
   readonly heldPartitions = (replication: number, node: NodeId): readonly PartitionId[] => {
     const { present, other } = this.#ownersFor(replication);
     const owned = present.ownedPartitions(node);
@@ -196,14 +184,17 @@ export class ClusterLayout implements Layout {
     return inEither(owned, other.ownedPartitions(node));
   };
 
-  /** Whether a node is only in the other arrangement. Under `copy` and `both`, the partition comes to it. */
+  /**
+   * Returns true if a node is a replica only in the other arrangement. In the copy and joint phases, it's gaining the partition.
+   */
   isComing(replication: number, partition: PartitionId, node: NodeId): boolean {
     const { present, other } = this.#ownersFor(replication);
     return other?.isReplica(partition, node) === true && !present.isReplica(partition, node);
   }
 
   /**
-   * Whether this node still owns the keys of a class in a partition when it follows another map, or all their owners are lost.
+   * Returns a test for whether this node keeps a partition under another map, because it's still a replica or all replicas are
+   * lost.
    */
   keepsUnder(map: ClusterMap): (ownerClass: number, partition: PartitionId) => boolean {
     const lost = map.change?.without ?? [];
@@ -221,7 +212,7 @@ export class ClusterLayout implements Layout {
       });
   }
 
-  /** The partitions whose owners change now, and their owners in the present and in the other arrangement. */
+  /** Returns the partitions whose replicas are changing, with their replicas in both arrangements. */
   changedPartitions(replication: number): readonly ChangedPartition[] {
     const { present, other } = this.#ownersFor(replication);
     const known = this.#changed.get(replication);
@@ -238,7 +229,7 @@ export class ClusterLayout implements Layout {
     return changed;
   }
 
-  /** The partitions of which this node owns keys now, but will not after the present change. */
+  /** The partitions that this node loses in the current change. */
   get leavingPartitions(): ReadonlySet<PartitionId> {
     const { id } = this.self;
     const leaving = new Set<PartitionId>();
@@ -251,19 +242,19 @@ export class ClusterLayout implements Layout {
     return leaving;
   }
 
-  /** The nodes that own a record, or `undefined` if its bucket was removed. */
+  /** Returns `undefined` if the record's bucket was deleted. */
   replicasOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
     return this.ownersOfKey(recordKey)?.homes;
   }
 
-  /** Who counts for a record, and for what. `undefined`: its bucket was removed. */
+  /** Returns the replicas of a record and their roles, or `undefined` if its bucket was deleted. */
   ownersOfKey(recordKey: Uint8Array): PartitionOwners | undefined {
     const ownerClass = this.ownerClassOf(bucketNameOf(recordKey));
     if (ownerClass === undefined) return undefined;
     return this.ownersOf(ownerClass, partitionOf(tokenOf(this.hash64, recordKey), this.partitions));
   }
 
-  /** Other nodes that hold a partition together with this one, in any bucket. */
+  /** The other nodes that share a partition with this one, in any bucket. */
   get sharingNodes(): ReadonlySet<NodeId> {
     const nodes = new Set<NodeId>();
     for (const replication of this.classNumbers) {
@@ -277,15 +268,12 @@ export class ClusterLayout implements Layout {
     return nodes;
   }
 
-  /** Whether data that were written under a stored layout may be served under map 1. */
+  /** Decides whether data that was written under a stored layout may be served under map 1. */
   decide(written: string | undefined): LayoutDecision {
     return decideLayout(written, ownershipOf(this, this.buckets.values()), this.hash64);
   }
 
-  /**
-   * Builds the tables of a map that will be adopted soon, one at a time, because building all at once would delay clients.
-   * `pause` resolves when other work has had its turn.
-   */
+  /** Builds the placements of a map before it's adopted. It calls `pause` before each one, so that it doesn't delay clients. */
   async prepare(map: ClusterMap, pause: () => Promise<void>): Promise<void> {
     for (const { members, buckets } of [
       map.present,
@@ -298,19 +286,16 @@ export class ClusterLayout implements Layout {
     }
   }
 
-  /**
-   * From now on no call is served until `adopt`, because the map `next` is being stored after everything that was accepted
-   * before.
-   */
+  /** Stops serving calls until `adopt`, so that the map `next` is stored after all accepted writes. */
   holdCalls(next: number): void {
     this.#serving = 0;
     this.#newest = next;
   }
 
-  /** Serves by a newer map from now on. The map must be on the disk. */
+  /** Switches to a newer map, which must already be on disk. */
   adopt(map: ClusterMap): void {
     const before = this.#map;
-    assert(map.number > before.number, 'the number of the map only grows');
+    assert(map.number > before.number, 'the map version must increase');
     this.#take(map);
     this.#serving = map.number;
     this.#newest = map.number;
@@ -320,24 +305,23 @@ export class ClusterLayout implements Layout {
     waiting.resolve();
   }
 
-  /** Calls back after each adoption, in the order of registration, before anything is served by the new map. */
+  /** Calls listeners in registration order after each adoption, before any call is served under the new map. */
   onChange(listener: (map: ClusterMap, before: ClusterMap) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** From now on a peer is reached at this address, regardless of the map. */
+  /** Overrides a peer's address in the map. */
   relocate(node: string, address: MemberAddress): void {
     this.#relocated.set(node, address);
     this.#locateMembers();
     for (const listener of this.#relocationListeners) listener();
   }
 
-  /** Calls back after each `relocate`. */
   onRelocation(listener: () => void): void {
     this.#relocationListeners.push(listener);
   }
 
-  /** Resolves when this node serves by a map with this number or a greater one. */
+  /** Resolves when this node serves calls under a map of at least this version. */
   async reached(number: number): Promise<void> {
     while (this.version < number || this.#serving === 0) await this.#later.promise;
   }
@@ -373,7 +357,7 @@ export class ClusterLayout implements Layout {
     if (owners === undefined) {
       const { present, change } = this.#map;
       const copies = copiesOf(replication, this.step);
-      // Perhaps no bucket has the usual number of copies, and the other arrangement may have fewer members.
+      // There may be no bucket with the default replication factor, so the other arrangement may have fewer members than that.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
       owners = {
@@ -403,14 +387,14 @@ export class ClusterLayout implements Layout {
   }
 }
 
-/** Everything about the members that determines who owns what. */
+/** Returns the member properties that determine placement. */
 function textOf(members: readonly MapMember[]): string {
   return members
     .map((member) => [member.id, ringNameOf(member), member.zone, member.weight].join())
     .join(' ');
 }
 
-/** Map 1, made from the configuration. It names no deciders, so all members vote on the second map. */
+/** Builds map 1 from the configuration. It has no voters, so all members vote on map 2. */
 function firstMap(config: Pick<Config, 'members' | 'cluster' | 'buckets'>): ClusterMap {
   const { members, cluster, buckets } = config;
   return {

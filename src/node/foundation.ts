@@ -31,7 +31,7 @@ export interface Foundation {
   readonly access: AccessParts;
 }
 
-export async function layFoundation(config: Config, overrides: NodeOverrides): Promise<Foundation> {
+export async function createFoundation(config: Config, overrides: NodeOverrides): Promise<Foundation> {
   const env = overrides.env ?? systemEnv();
   const hash64 = await loadHash64();
   const admission = new Admission({ env }, config.limits);

@@ -25,7 +25,7 @@ import { codeText } from '../grpc-server/status-code.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
-import { layFoundation } from './foundation.ts';
+import { createFoundation } from './foundation.ts';
 import { membershipAlarms } from './membership-alarms.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { addressesOfNode, readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
@@ -89,7 +89,7 @@ export class Node {
     overrides: NodeOverrides = {},
     givenUp?: Promise<unknown>,
   ): Promise<Node> {
-    const foundation = await layFoundation(config, overrides);
+    const foundation = await createFoundation(config, overrides);
     const { env, metrics, layout, security } = foundation;
     const endOfTick = (): Promise<void> => new Promise((resolve) => env.timers.endOfTick(resolve));
     let node: Node | undefined;

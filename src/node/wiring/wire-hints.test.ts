@@ -7,7 +7,7 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import type { CallBody, CallOutcome } from '../../peer-link/peer-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
-import { layFoundation } from '../foundation.ts';
+import { createFoundation } from '../foundation.ts';
 import { awaitHints, replayHints } from './wire-hints.ts';
 
 const { config } = parseConfig({
@@ -32,7 +32,7 @@ async function openWithRecord() {
 }
 
 test('a change waits for hints of keys whose owners change, and a node that leaves for all', async () => {
-  const foundation = await layFoundation(config, {});
+  const foundation = await createFoundation(config, {});
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
   const { hints } = store;
@@ -74,7 +74,7 @@ const lost = nodeId('n2');
 /** A node that keeps a hint for n2, which is down, of a key that this node does not own. */
 async function startWithLost() {
   const env = new FakeEnv();
-  const foundation = await layFoundation(config, { env });
+  const foundation = await createFoundation(config, { env });
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
   const name = Array.from({ length: 64 }, (_, number) => `k${number}`).find((each) => {

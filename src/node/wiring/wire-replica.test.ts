@@ -5,7 +5,7 @@ import { keyOf, openStore as openHints, written } from '../../../test/support/se
 import { parseConfig } from '../../config/parse-config.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { WrongLayoutError } from '../../core/layout/wrong-layout.ts';
-import { layFoundation } from '../foundation.ts';
+import { createFoundation } from '../foundation.ts';
 import { openStore } from '../open-store.ts';
 import { wireReplica } from './wire-replica.ts';
 
@@ -20,7 +20,7 @@ const { config } = parseConfig({
 });
 
 test('a record that waits while the cluster map changes is refused', async () => {
-  const foundation = await layFoundation(config, {});
+  const foundation = await createFoundation(config, {});
   const store = await openStore(foundation, config, {});
   const { records } = await wireReplica(foundation, store, config);
   const { record } = written(await (await openHints()).write('k', 'v'));
@@ -34,7 +34,7 @@ test('a record that waits while the cluster map changes is refused', async () =>
 });
 
 test('a damaged record is given up when it was found lost twice, and not because an earlier one of its key was', async () => {
-  const foundation = await layFoundation(config, {});
+  const foundation = await createFoundation(config, {});
   const engine = new ControlledEngine();
   const store = await openStore(foundation, config, { openEngine: async () => engine });
   const { records, checked } = await wireReplica(foundation, store, config);

@@ -25,7 +25,7 @@ import { replicaCalls } from '../../replica/placed-records.ts';
 import type { PlacedKey } from '../../replica/replica.ts';
 import { DiskSpace } from '../../storage/data-directory/disk-space.ts';
 import type { ChangeFeed } from '../../watch/change-feed.ts';
-import { type Foundation, layFoundation } from '../foundation.ts';
+import { type Foundation, createFoundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
 import { adoptStoredMap } from '../stored-map.ts';
@@ -77,7 +77,7 @@ export async function wireNode(
   overrides: NodeOverrides,
   laid?: Foundation,
 ): Promise<NodeParts> {
-  const foundation = laid ?? (await layFoundation(config, overrides));
+  const foundation = laid ?? (await createFoundation(config, overrides));
   const { env, log, layout } = foundation;
   const store = await openStore(foundation, config, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
