@@ -37,6 +37,7 @@ export async function checkoutOfRelease(commit: string): Promise<string> {
       'package.json',
       'tsconfig.json',
       'src',
+      'clients/typescript/src',
       'test',
     ]);
     await succeed('tar', ['-xf', archive, '-C', made]);

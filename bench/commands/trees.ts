@@ -16,6 +16,7 @@ import { encodeRecord } from '../../src/core/causality/record-codec.ts';
 import { RequestMemory } from '../../src/core/causality/request-memory.ts';
 import { nodeId, replicaId } from '../../src/core/identity.ts';
 import type { Bucket } from '../../src/core/layout/bucket.ts';
+import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { Placement } from '../../src/core/layout/placement.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../src/core/layout/token.ts';
@@ -88,7 +89,7 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
       self: nodeId('n1'),
       hash64,
       keyHash64: hash64,
-      buckets: new Map([[bucket.name, bucket]]),
+      buckets: new Map([[bucket.name, stableOwnerClass(bucket.replication)]]),
       heldPartitions: (_, node) => placement.ownedPartitions(node),
       ownedPartitions: (_, node) => placement.ownedPartitions(node),
       records,

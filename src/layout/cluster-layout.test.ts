@@ -3,6 +3,7 @@ import { parseConfig } from '../config/parse-config.ts';
 import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { type OwnerClass, stableOwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { ClusterLayout } from './cluster-layout.ts';
@@ -38,12 +39,14 @@ test('a node that joins owns nothing until the others let it decide', () => {
   layout.onChange(({ number }, before) => heard.push([before.number, number]));
   layout.adopt(withFourth(layout, 'copy'));
   expect(layout.members.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n4']);
-  expect(layout.placementFor(3).ownedPartitions(n4)).toEqual([]);
-  const held = layout.heldPartitions(3, n4);
+  expect(layout.placementFor(stableOwnerClass(3)).ownedPartitions(n4)).toEqual([]);
+  const held = layout.heldPartitions(stableOwnerClass(3), n4);
   expect(held.length).toBeGreaterThan(40);
   const partition = held[0] as PartitionId;
-  expect(layout.ownersOf(3, partition).learners).toEqual([n4]);
-  expect(layout.ownersOf(3, partition)).toBe(layout.ownersOf(3, partition));
+  expect(layout.ownersOf(stableOwnerClass(3), partition).learners).toEqual([n4]);
+  expect(layout.ownersOf(stableOwnerClass(3), partition)).toBe(
+    layout.ownersOf(stableOwnerClass(3), partition),
+  );
   expect(heard).toEqual([[1, 2]]);
 });
 
@@ -80,14 +83,14 @@ test('buckets come and go in the same table, which many parts of a node hold', (
 
 test('a node that replaces another takes over exactly its partitions', () => {
   const layout = new ClusterLayout(config, hash64);
-  const before = layout.placementFor(2).ownedPartitions(nodeId('n2'));
+  const before = layout.placementFor(stableOwnerClass(2)).ownedPartitions(nodeId('n2'));
   const { present } = layout.map;
   const members = present.members.map((each) =>
     each.id === 'n2' ? { ...each, id: nodeId('a9'), ringName: 'n2' } : each,
   );
   layout.adopt({ ...layout.map, number: 2, present: { ...present, members } });
-  expect(layout.placementFor(2).ownedPartitions(nodeId('a9'))).toEqual(before);
-  expect(layout.placementFor(2).memberIds).toEqual(['a9', 'n1', 'n3']);
+  expect(layout.placementFor(stableOwnerClass(2)).ownedPartitions(nodeId('a9'))).toEqual(before);
+  expect(layout.placementFor(stableOwnerClass(2)).memberIds).toEqual(['a9', 'n1', 'n3']);
 });
 
 test('while a bucket gets another number of copies, its keys have owners by both, and those of others as ever', () => {
@@ -108,9 +111,9 @@ test('while a bucket gets another number of copies, its keys have owners by both
   ) as PartitionOwners;
   expect([groups.map(({ length }) => length), coordinatingReplicas.length]).toEqual([[3, 1], 3]);
   expect(layout.ownersOfKey(recordKeyOf('other', Buffer.from('k')))?.groups).toHaveLength(1);
-  const ownerClass = layout.ownerClassOf('default') as number;
+  const ownerClass = layout.ownerClassOf('default') as OwnerClass;
   expect(layout.changedPartitions(ownerClass)).toHaveLength(64);
-  expect(layout.changedPartitions(3)).toEqual([]);
+  expect(layout.changedPartitions(stableOwnerClass(3))).toEqual([]);
   expect(layout.ownersOfKey(recordKeyOf('gone', Buffer.from('k')))).toBeUndefined();
 });
 
@@ -118,5 +121,5 @@ test('the usual number of copies may be more than the members that there were be
   const layout = new ClusterLayout(config, hash64);
   const joined = withFourth(layout, 'tidy');
   layout.adopt({ ...joined, replication: 4 });
-  expect(layout.placementFor(layout.replication).ownedFraction(n4)).toBe(1);
+  expect(layout.placementFor(stableOwnerClass(layout.replication)).ownedFraction(n4)).toBe(1);
 });

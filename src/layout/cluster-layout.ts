@@ -54,9 +54,9 @@ export class ClusterLayout implements Layout {
   readonly #buckets = new Map<string, Bucket>();
   /** All buckets by name. The object stays the same when the map changes. */
   readonly buckets: ReadonlyMap<string, Bucket> = this.#buckets;
-  readonly #classes = new Map<string, { readonly replication: OwnerClass }>();
+  readonly #classes = new Map<string, OwnerClass>();
   /** The owner class of each bucket. The object stays the same when the map changes. */
-  readonly classes: ReadonlyMap<string, { readonly replication: OwnerClass }> = this.#classes;
+  readonly classes: ReadonlyMap<string, OwnerClass> = this.#classes;
   readonly #listeners: ((map: ClusterMap, before: ClusterMap) => void)[] = [];
   readonly #relocationListeners: (() => void)[] = [];
   readonly #relocated = new Map<string, MemberAddress>();
@@ -64,9 +64,9 @@ export class ClusterLayout implements Layout {
   #byId: ReadonlyMap<string, MemberConfig> = new Map();
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
-  #owners = new Map<number, Owners>();
+  #owners = new Map<OwnerClass, Owners>();
   /** Caches `changedPartitions`, because checking all partitions delays clients. */
-  readonly #changed = new Map<number, readonly ChangedPartition[]>();
+  readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
   /** Caches placements by their inputs. Each takes about 10 ms to build, and all phases of a change use the same ones. */
   #placements = new Map<string, Placement>();
   #serving: number;
@@ -152,20 +152,18 @@ export class ClusterLayout implements Layout {
 
   /** The owner classes in use, in ascending order. */
   get classNumbers(): readonly OwnerClass[] {
-    return [...new Set([...this.classes.values()].map(({ replication }) => replication))].sort(
-      (a, b) => a - b,
-    );
+    return [...new Set(this.classes.values())].sort((a, b) => a - b);
   }
 
   /** Returns `undefined` if the bucket doesn't exist. */
-  readonly ownerClassOf = (bucket: string): OwnerClass | undefined => this.#classes.get(bucket)?.replication;
+  readonly ownerClassOf = (bucket: string): OwnerClass | undefined => this.#classes.get(bucket);
 
   /** Returns the current placement of an owner class. It's built on first use. */
-  readonly placementFor = (replication: number): Placement => this.#ownersFor(replication).present;
+  readonly placementFor = (ownerClass: OwnerClass): Placement => this.#ownersFor(ownerClass).present;
 
   /** Returns the replicas of a partition and their roles. The object stays the same until the map changes. */
-  readonly ownersOf = (replication: number, partition: PartitionId): PartitionOwners => {
-    const { present, other, byPartition, byReplicas } = this.#ownersFor(replication);
+  readonly ownersOf = (ownerClass: OwnerClass, partition: PartitionId): PartitionOwners => {
+    const { present, other, byPartition, byReplicas } = this.#ownersFor(ownerClass);
     const known = byPartition[partition];
     if (known !== undefined) return known;
     const [now, then] = [present.homes(partition), other?.homes(partition)];
@@ -177,8 +175,8 @@ export class ClusterLayout implements Layout {
   };
 
   /** Returns the partitions that a node stores, is gaining or still has to transfer, in ascending order. */
-  readonly heldPartitions = (replication: number, node: NodeId): readonly PartitionId[] => {
-    const { present, other } = this.#ownersFor(replication);
+  readonly heldPartitions = (ownerClass: OwnerClass, node: NodeId): readonly PartitionId[] => {
+    const { present, other } = this.#ownersFor(ownerClass);
     const owned = present.ownedPartitions(node);
     if (other === undefined) return owned;
     return inEither(owned, other.ownedPartitions(node));
@@ -187,8 +185,8 @@ export class ClusterLayout implements Layout {
   /**
    * Returns true if a node is a replica only in the other arrangement. In the copy and joint phases, it's gaining the partition.
    */
-  isComing(replication: number, partition: PartitionId, node: NodeId): boolean {
-    const { present, other } = this.#ownersFor(replication);
+  isComing(ownerClass: OwnerClass, partition: PartitionId, node: NodeId): boolean {
+    const { present, other } = this.#ownersFor(ownerClass);
     return other?.isReplica(partition, node) === true && !present.isReplica(partition, node);
   }
 
@@ -196,9 +194,9 @@ export class ClusterLayout implements Layout {
    * Returns a test for whether this node keeps a partition under another map, because it's still a replica or all replicas are
    * lost.
    */
-  keepsUnder(map: ClusterMap): (ownerClass: number, partition: PartitionId) => boolean {
+  keepsUnder(map: ClusterMap): (ownerClass: OwnerClass, partition: PartitionId) => boolean {
     const lost = map.change?.without ?? [];
-    const placements = new Map<number, Set<Placement>>();
+    const placements = new Map<OwnerClass, Set<Placement>>();
     for (const { name, replication } of map.present.buckets) {
       const ownerClass = this.ownerClassOf(name);
       if (ownerClass === undefined) continue;
@@ -213,12 +211,12 @@ export class ClusterLayout implements Layout {
   }
 
   /** Returns the partitions whose replicas are changing, with their replicas in both arrangements. */
-  changedPartitions(replication: number): readonly ChangedPartition[] {
-    const { present, other } = this.#ownersFor(replication);
-    const known = this.#changed.get(replication);
+  changedPartitions(ownerClass: OwnerClass): readonly ChangedPartition[] {
+    const { present, other } = this.#ownersFor(ownerClass);
+    const known = this.#changed.get(ownerClass);
     if (known !== undefined) return known;
     const changed: ChangedPartition[] = [];
-    this.#changed.set(replication, changed);
+    this.#changed.set(ownerClass, changed);
     if (other === undefined) return changed;
     for (let id = 0; id < this.partitions; id++) {
       const partition = partitionId(id);
@@ -233,8 +231,8 @@ export class ClusterLayout implements Layout {
   get leavingPartitions(): ReadonlySet<PartitionId> {
     const { id } = this.self;
     const leaving = new Set<PartitionId>();
-    for (const replication of this.classNumbers) {
-      const { present, other } = this.#ownersFor(replication);
+    for (const ownerClass of this.classNumbers) {
+      const { present, other } = this.#ownersFor(ownerClass);
       if (other === undefined) continue;
       const gone = inFirstOnly(present.ownedPartitions(id), other.ownedPartitions(id));
       for (const partition of gone) leaving.add(partition);
@@ -257,9 +255,9 @@ export class ClusterLayout implements Layout {
   /** The other nodes that share a partition with this one, in any bucket. */
   get sharingNodes(): ReadonlySet<NodeId> {
     const nodes = new Set<NodeId>();
-    for (const replication of this.classNumbers) {
-      const { present, other } = this.#ownersFor(replication);
-      for (const partition of this.heldPartitions(replication, this.self.id)) {
+    for (const ownerClass of this.classNumbers) {
+      const { present, other } = this.#ownersFor(ownerClass);
+      for (const partition of this.heldPartitions(ownerClass, this.self.id)) {
         for (const replica of present.homes(partition)) nodes.add(replica);
         for (const replica of other?.homes(partition) ?? []) nodes.add(replica);
       }
@@ -343,7 +341,7 @@ export class ClusterLayout implements Layout {
     this.#buckets.clear();
     for (const bucket of map.present.buckets) this.#buckets.set(bucket.name, bucket);
     this.#classes.clear();
-    for (const [name, replication] of ownerClasses(map)) this.#classes.set(name, { replication });
+    for (const [name, ownerClass] of ownerClasses(map)) this.#classes.set(name, ownerClass);
     this.#owners = new Map();
     this.#changed.clear();
     const arrangements = [map.present, ...(map.change === undefined ? [] : [map.change.other])];
@@ -352,12 +350,12 @@ export class ClusterLayout implements Layout {
       if (!used.has(name.slice(name.indexOf(' ') + 1))) this.#placements.delete(name);
   }
 
-  #ownersFor(replication: number): Owners {
-    let owners = this.#owners.get(replication);
+  #ownersFor(ownerClass: OwnerClass): Owners {
+    let owners = this.#owners.get(ownerClass);
     if (owners === undefined) {
       const { present, change } = this.#map;
-      const copies = copiesOf(replication, this.step);
-      // There may be no bucket with the default replication factor, so the other arrangement may have fewer members than that.
+      const copies = copiesOf(ownerClass, this.step);
+      // There may be no bucket with the default ownerClass factor, so the other arrangement may have fewer members than that.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
       owners = {
@@ -366,7 +364,7 @@ export class ClusterLayout implements Layout {
         byPartition: new Array(this.partitions).fill(undefined),
         byReplicas: new Map(),
       };
-      this.#owners.set(replication, owners);
+      this.#owners.set(ownerClass, owners);
     }
     return owners;
   }

@@ -96,10 +96,6 @@ export class Leaders implements BackgroundService {
     for (const lead of this.#partitions.values()) lead.forgetBuckets(names);
   }
 
-  close(): void {
-    this.stop();
-  }
-
   stop(): void {
     this.#isStopped = true;
     this.#watchTimer?.cancel();

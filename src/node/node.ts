@@ -4,22 +4,15 @@
  * Time, chance, disk and network can be passed in, so the simulator runs this same class.
  */
 
-import { accessService } from '../api/admin/access-service.ts';
-import { audited } from '../api/admin/audited-service.ts';
-import { bucketService } from '../api/admin/bucket-service.ts';
-import { clusterService } from '../api/admin/cluster-service.ts';
-import { diagnosticService, type NodeSnapshot } from '../api/admin/diagnostic-service.ts';
-import { operationService } from '../api/admin/operation-service.ts';
-import { topologyService } from '../api/admin/topology-service.ts';
+import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
 import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { hasTransferredAllData } from '../core/cluster-map/removal.ts';
-import type { NodeId } from '../core/identity.ts';
-import type { Timer } from '../env/env.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { yieldToEventLoop } from '../env/async.ts';
 import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
-import type { Service } from '../grpc-server/service.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
@@ -28,22 +21,11 @@ import type { EngineError } from '../storage/engine.ts';
 import { createFoundation } from './foundation.ts';
 import { membershipAlarms } from './membership-alarms.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
-import { addressesOfNode, readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
+import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
-import { wireExport } from './wiring/wire-export.ts';
+import { ServiceRunner } from './service-runner.ts';
+import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
-
-/**
- * How far ahead of the wall clock the hybrid clock's mark is stored, and how often. A restart begins behind the mark, so no time
- * is given out twice.
- */
-const highWaterAheadMicros = 5_000_000;
-/**
- * If the hybrid clock runs ahead of the wall clock, the mark is stored this far ahead of the hybrid clock, which then grows by
- * one with each write.
- */
-const highWaterStepMicros = 500_000;
-const highWaterEveryMs = 1_500;
 
 /** `Node.start` was told to give up while the node still waited for others. */
 export class StartGivenUp extends Error {
@@ -59,7 +41,7 @@ export class Node {
   readonly #parts: NodeParts;
   readonly #failed = Promise.withResolvers<EngineError>();
   readonly #removed = Promise.withResolvers<void>();
-  #highWater: Timer | undefined;
+  readonly #services: ServiceRunner;
   #server: ClientServer | undefined;
   #http: HttpPort | undefined;
   #stopped: Promise<void> | undefined;
@@ -68,6 +50,7 @@ export class Node {
   private constructor(config: Config, parts: NodeParts) {
     this.config = config;
     this.#parts = parts;
+    this.#services = new ServiceRunner(parts);
     this.coordinator = parts.coordinator;
     this.metrics = parts.metrics;
     parts.store.onFailure((error) => this.#failed.resolve(error));
@@ -91,7 +74,7 @@ export class Node {
   ): Promise<Node> {
     const foundation = await createFoundation(config, overrides);
     const { env, metrics, layout, security } = foundation;
-    const endOfTick = (): Promise<void> => new Promise((resolve) => env.timers.endOfTick(resolve));
+    const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
     const readiness = (): Readiness => {
       const reason = node === undefined ? 'the node opens its store' : node.unreadyReason;
@@ -151,7 +134,7 @@ export class Node {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers } = this.#parts;
     if (this.#server === undefined) return 'the node waits for an answer of the other nodes';
-    const placement = layout.placementFor(layout.replication);
+    const placement = layout.placementFor(stableOwnerClass(layout.replication));
     return unreadyReason({ store, placement, isUp: (node) => peers.isUp(node) });
   }
 
@@ -187,34 +170,8 @@ export class Node {
   }
 
   async #open(openClientPort: OpenClientPort): Promise<void> {
-    const { background, replay, trees, antiEntropy, tombstones, clock, store, env, log } = this.#parts;
-    background.start();
-    replay.start();
-    trees.start();
-    antiEntropy.start();
-    tombstones.collection.start();
-    this.#parts.reconfiguration.start();
-    this.#parts.changePart.start();
-    this.#parts.droppedBuckets.start();
-    this.#parts.storeRebuild.start();
-    this.#parts.storedBytes.start();
-    // The mark lies ahead of the wall clock, which the hybrid clock follows. It must not simply lie ahead of the hybrid clock:
-    // that clock begins at the mark, so the mark would gain on the wall clock with every restart.
-    const saveHighWater = (): Promise<void> =>
-      store.identity.saveHighWater(
-        Math.max(
-          env.clock.wallMicros() + highWaterAheadMicros,
-          clock.last + highWaterStepMicros,
-          // The mark also grows when the wall clock has gone back, because peers see by it that the store has moved on
-          // (store-witness.ts).
-          store.identity.highWaterMicros + 1,
-        ),
-      );
-    await saveHighWater();
-    this.#highWater = env.timers.every(highWaterEveryMs, () => {
-      // A failure here is the store's, whose listeners stop the node.
-      saveHighWater().catch((error: unknown) => log.error({ error }, 'the clock mark could not be stored'));
-    });
+    const { store, env, log } = this.#parts;
+    await this.#services.start();
     const { host, http2 } = this.config.listen;
     const { clientPort } = this.#parts.layout.self;
     const { timeouts, limits } = this.config;
@@ -222,7 +179,7 @@ export class Node {
       {
         env,
         admission: this.#parts.admission,
-        services: this.#services(),
+        services: wireServices(this.#parts, this.config, () => this.snapshot),
         descriptors,
         gate: this.#parts.security?.clients,
         access: this.#parts.access.control,
@@ -252,100 +209,21 @@ export class Node {
     }
   }
 
-  #services(): readonly Service[] {
-    const { env, coordinator, layout, keyValue } = this.#parts;
-    const { buckets, hash64, placementFor } = layout;
-    const { operations, antiEntropy, sampledStore, background } = this.#parts;
-    const { config } = this;
-    const topology = {
-      clusterId: config.cluster.id,
-      hash64,
-      buckets,
-      layout: () => layout,
-      placementFor,
-      viewOf: (node: NodeId) => viewOfNode(this.#parts, config, node),
-      onViewChange: (listener: () => void) => this.#parts.peers.onViewChange(listener),
-      timers: env.timers,
-      addressesOf: (node: NodeId) => addressesOfNode(layout, node),
-    };
-    const services = [
-      keyValue.service,
-      this.#parts.watches,
-      topologyService(topology, config.limits),
-      diagnosticService(
-        {
-          self: config.node,
-          env,
-          coordination: coordinator,
-          topology,
-          snapshot: () => this.snapshot,
-          sampledStore,
-          hotSpots: this.#parts.hotSpots,
-        },
-        config.limits,
-      ),
-      bucketService(buckets),
-      clusterService({
-        administration: this.#parts.reconfiguration.administration,
-        carried: { ...config.limits, ...config.peers },
-        layout,
-      }),
-      accessService({
-        clock: env.clock,
-        administration: this.#parts.reconfiguration.administration,
-        layout,
-      }),
-      operationService({
-        self: config.node,
-        env,
-        operations,
-        repair: { env, antiEntropy, throttle: background.throttle('comparison') },
-        buckets,
-        ownerClassOf: layout.ownerClassOf,
-        deletions: {
-          node: keyValue.node,
-          operations: keyValue.operations,
-          scans: this.#parts.scans,
-          throttle: background.throttle('comparison'),
-        },
-      }),
-      wireExport(this.#parts, config),
-    ];
-    return services.map((service) => audited(service, this.#parts.access.audit));
+  async #close(deadlineMs: number): Promise<void> {
+    const { security, store, access } = this.#parts;
+    await this.#services.stop(() => this.#drain(deadlineMs));
+    await this.#http?.close();
+    security?.certificates.stop();
+    await store.close();
+    access.jwt?.stop();
+    access.audit?.close();
   }
 
-  async #close(deadlineMs: number): Promise<void> {
-    const { peers, background, replay, trees, antiEntropy, tombstones, operations, store, log } = this.#parts;
-    this.#parts.reconfiguration.close();
-    this.#parts.waitingNodes.close();
-    this.#parts.leaders.close();
-    const { changePart, droppedBuckets, storeRebuild } = this.#parts;
-    const parted = Promise.all([changePart.stop(), droppedBuckets.stop(), storeRebuild.stop()]);
-    // Stopped first, so that nobody waits for an operation whose end this node will not see.
-    const operated = operations.stop();
-    if (this.#server !== undefined) {
-      const finished = await this.#server.drain(deadlineMs);
-      if (!finished)
-        log.warn({ deadlineMs }, 'requests were still in flight when the time to drain was over');
-      await this.#server.close();
-    }
-    this.#highWater?.cancel();
-    this.#parts.changeFeed.stop();
-    background.stop();
-    // Without their peers the hints under way are given up at once, so this does not wait long.
-    const replayed = replay.stop();
-    const compared = antiEntropy.stop();
-    const collected = tombstones.collection.stop();
-    const counted = this.#parts.storedBytes.stop();
-    // Closed before the store. Otherwise the store could refuse a write that is still sent to a peer, and the next run would give
-    // its dot to another write.
-    await peers.stop();
-    await Promise.all([replayed, compared, collected, counted, operated, parted]);
-    await this.#http?.close();
-    this.#parts.security?.certificates.stop();
-    await trees.stop();
-    await store.close();
-    this.#parts.access.jwt?.stop();
-    this.#parts.access.audit?.close();
+  async #drain(deadlineMs: number): Promise<void> {
+    if (this.#server === undefined) return;
+    const finished = await this.#server.drain(deadlineMs);
+    if (!finished)
+      this.#parts.log.warn({ deadlineMs }, 'requests were still in flight when the drain timed out');
+    await this.#server.close();
   }
 }

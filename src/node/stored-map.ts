@@ -11,7 +11,7 @@ import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../core/cluste
 import { formatOfMap } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { isLost } from '../core/membership/store-validity.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';
@@ -68,14 +68,6 @@ export async function adoptStoredMap(
 /** Throws IdentityError where the map in the data directory `path` does not name the node. */
 export function requireMember(map: ClusterMap, node: NodeId, path: string): void {
   if (!membersOf(map).some(({ id }) => id === node)) throw removedNode(map, node, path);
-}
-
-/** Whether the data of a store were declared lost. A copy of a lost store has another replica id and is lost as well. */
-export function isLost(
-  { lost }: ClusterMap,
-  { replicaId, formerReplicaId }: Pick<Hello, 'replicaId' | 'formerReplicaId'>,
-): boolean {
-  return lost.includes(replicaId) || lost.includes(formerReplicaId);
 }
 
 function removedNode({ clusterId }: ClusterMap, node: NodeId, path: string): IdentityError {

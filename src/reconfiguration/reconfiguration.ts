@@ -77,10 +77,6 @@ export class Reconfiguration implements BackgroundService {
   stop(): void {
     this.#driver.stop();
   }
-
-  close(): void {
-    this.stop();
-  }
 }
 
 const stepTexts = {

@@ -48,7 +48,7 @@ export function showRecords(
 /** A successful anti-entropy exchange. */
 export interface EndedExchange extends Pick<ComparedReplica, 'place'> {
   readonly peer: NodeId;
-  readonly replication: number;
+  readonly replication: OwnerClass;
 }
 
 export interface ChangeFeedDependencies {
@@ -183,11 +183,10 @@ export class ChangeFeed implements BackgroundService {
    * A comparison with another home has ended well. A reader that continues from here knows everything that the other home held
    * when the comparison began.
    */
-  comparedWith({ peer: node, replication, place }: EndedExchange, begunAgoMs: number): void {
+  comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
     if (log === undefined) return;
     const begunAtMicros = Math.round(this.#deps.env.clock.wallMicros() - begunAgoMs * 1_000);
-    const ownerClass = replication as OwnerClass;
     this.compared(ownerClass).add({ node, begunAtMicros, heldTo: undefined, endedAt: log.end, place });
   }
 

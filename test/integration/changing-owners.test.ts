@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import type { ChangeStep } from '../../src/core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../src/core/identity.ts';
+import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
@@ -49,7 +50,7 @@ function adopt({ layout }: NodeParts, step: ChangeStep | undefined): void {
 }
 
 async function compareAll({ antiEntropy }: NodeParts): Promise<readonly ExchangeOutcome[]> {
-  const wanted = { bucket: undefined, dryRun: false, isStopped: () => false, throttle: undefined };
+  const wanted = { bucket: undefined, dryRun: false, throttle: undefined };
   const outcomes: ExchangeOutcome[] = [];
   for (const pair of antiEntropy.pairs())
     outcomes.push(await antiEntropy.compare({ ...pair, ...wanted }, noCounts()));
@@ -62,7 +63,7 @@ test('next owners fill themselves by comparisons under the map that all have, an
   const keys = Array.from({ length: 50 }, (_, i) => recordKeyOf('default', Buffer.from(`key ${i}`)));
   for (const key of keys) {
     const { partition } = first.records.place(key);
-    const replicas = first.layout.ownersOf(3, partition).homes;
+    const replicas = first.layout.ownersOf(stableOwnerClass(3), partition).homes;
     const made = nodes.find(({ layout }) => layout.self.id === replicas[0]) as NodeParts;
     const intent = {
       value: Buffer.from('value'),
@@ -79,9 +80,9 @@ test('next owners fill themselves by comparisons under the map that all have, an
   expect(holds(first)).toBeLessThan(keys.length);
 
   const gained = first.layout
-    .placementFor(3)
+    .placementFor(stableOwnerClass(3))
     .ownedPartitions(leaving)
-    .find((id) => !first.layout.placementFor(3).isReplica(id, first.layout.self.id));
+    .find((id) => !first.layout.placementFor(stableOwnerClass(3)).isReplica(id, first.layout.self.id));
   if (gained === undefined) throw new Error('the first node owns all that the last one does');
   await last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
 

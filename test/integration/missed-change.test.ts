@@ -3,6 +3,7 @@
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { nodeId } from '../../src/core/identity.ts';
+import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
@@ -46,8 +47,8 @@ async function start(id: string, disk: Disk): Promise<void> {
 async function stop(id: string): Promise<void> {
   const { reconfiguration, waitingNodes, changePart, background, peers, trees, store } = of(id);
   nodes.delete(id);
-  reconfiguration.close();
-  waitingNodes.close();
+  reconfiguration.stop();
+  waitingNodes.stop();
   const ended = changePart.stop();
   background.stop();
   await peers.stop();
@@ -67,7 +68,7 @@ test('it drops the records that it has copied, because their keys may be deleted
     .poll(() => ids.every((id) => ids.every((other) => of(id).peers.isUp(nodeId(other)))))
     .toBe(true);
   const replicasOf = (key: Uint8Array) =>
-    of('n1').layout.placementFor(2).homes(of('n1').records.place(key).partition);
+    of('n1').layout.placementFor(stableOwnerClass(2)).homes(of('n1').records.place(key).partition);
   for (const key of keys) {
     const [first, second] = replicasOf(key).map(of) as [NodeParts, NodeParts];
     for (let wait = first.replica.prepare(); wait !== undefined; wait = first.replica.prepare()) await wait;

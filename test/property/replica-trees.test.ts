@@ -6,6 +6,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { partitionId } from '../../src/core/identity.ts';
+import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../src/core/layout/token.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
@@ -80,10 +81,10 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 function placeIn({ buckets }: TreeLayout, key: number): BucketPlace | undefined {
   const names = ['two', 'three', 'new'];
   const name = names[key % names.length] as string;
-  const bucket = buckets.get(name);
-  if (bucket === undefined) return undefined;
+  const replication = buckets.get(name);
+  if (replication === undefined) return undefined;
   const recordKey = recordKeyOf(name, new TextEncoder().encode(`key ${key}`));
-  return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket };
+  return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket: { replication } };
 }
 
 async function ticks(count: number): Promise<void> {
@@ -161,7 +162,7 @@ test('trees are those of a full look at the disk', async () => {
             layout.ownedPartitions = () => everything;
             layout.buckets.clear();
             for (const [name, replication] of Object.entries(now.buckets)) {
-              layout.buckets.set(name, { replication });
+              layout.buckets.set(name, stableOwnerClass(replication));
             }
             node.trees.layoutChanged();
             break;

@@ -31,7 +31,7 @@ export function ownerClass({ present, other }: ClassCopies, step: ChangeStep | u
   return (before + (copiesMax + 1) * after) as OwnerClass;
 }
 
-export function copiesOf(ownerClass: number, step: ChangeStep | undefined): ClassCopies {
+export function copiesOf(ownerClass: OwnerClass, step: ChangeStep | undefined): ClassCopies {
   const before = ownerClass % (copiesMax + 1);
   const after = Math.floor(ownerClass / (copiesMax + 1)) || before;
   return step === 'tidy' ? { present: after, other: before } : { present: before, other: after };

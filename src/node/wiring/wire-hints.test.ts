@@ -4,11 +4,13 @@ import { keep, keyOf, openStore, written } from '../../../test/support/services/
 import { parseConfig } from '../../config/parse-config.ts';
 import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import type { CallBody, CallOutcome } from '../../peer-link/peer-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
+import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { createFoundation } from '../foundation.ts';
-import { awaitHints, replayHints } from './wire-hints.ts';
+import { replayHints } from './wire-hints.ts';
 
 const { config } = parseConfig({
   flags: [
@@ -37,8 +39,8 @@ test('a change waits for hints of keys whose owners change, and a node that leav
   const { store, record } = await openWithRecord();
   const { hints } = store;
   const replay = { rejectedMs: () => 0 } as unknown as HintReplay;
-  const transfer = awaitHints(foundation, { hints, replay });
-  const waitsFor = () => transfer.waitsFor(() => false);
+  const transfer = new HintTransfer({ ...foundation, hints, replay });
+  const waitsFor = () => transfer.waitsFor(new AbortController().signal);
 
   const all = layout.map.present;
   const without = (left: string): Arrangement => ({
@@ -50,7 +52,7 @@ test('a change waits for hints of keys whose owners change, and a node that leav
   const target = nodeId('n2');
 
   adopt(all, { step: 'copy', other: without('n4') });
-  const changed = new Set(layout.changedPartitions(3).map(({ partition }) => partition));
+  const changed = new Set(layout.changedPartitions(stableOwnerClass(3)).map(({ partition }) => partition));
   const names = Array.from({ length: 64 }, (_, number) => `k${number}`);
   const isChanged = (name: string): boolean =>
     changed.has(partitionOf(tokenOf(layout.hash64, keyOf(name)), layout.partitions));

@@ -7,12 +7,13 @@ import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import { HintKeeper } from '../../repair/hints/hint-keeper.ts';
 import { HintReplay, type HintReplayDependencies } from '../../repair/hints/hint-replay.ts';
-import { HintTransfer, type HintTransferDependencies } from '../../repair/hints/hint-transfer.ts';
 import { HintedWriter } from '../../repair/hints/hinted-write.ts';
 import type { Foundation } from '../foundation.ts';
 import { replicaClients } from '../replica-clients.ts';
-import { hintLateMs } from './wire-dropped-buckets.ts';
 import type { ReplicaParts } from './wire-replica.ts';
+
+/** A write can store a hint this long after its deadline, because it waits for its responses and for the disk. */
+export const hintLateMs = 5_000;
 
 const replayLimits = { intervalMs: 500, inFlightMax: 32, bytesInFlightMax: 8 * 1024 * 1024 };
 
@@ -46,11 +47,4 @@ export function replayHints(
     { ...foundation, ...parts, clientOf, throttle: background.throttle('urgent') },
     { ...replayLimits, bytesPerSecond, ageMsMax, writesEndMs: timeouts.requestMsMax + hintLateMs },
   );
-}
-
-export function awaitHints(
-  foundation: Foundation,
-  parts: Pick<HintTransferDependencies, 'hints' | 'replay'>,
-): HintTransfer {
-  return new HintTransfer({ ...foundation, ...parts });
 }

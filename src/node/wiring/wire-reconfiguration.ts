@@ -1,16 +1,20 @@
 /** How the node follows the cluster map, and what it does when owners change. Part of the composition root. */
 
+import type { Config } from '../../config/config.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import { ChangePart } from '../../reconfiguration/rebalance/change-part.ts';
-import type { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
-import type { CopyPartitions } from '../../reconfiguration/rebalance/partition-copy.ts';
+import { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
+import { type CopyPartitions, PartitionCopy } from '../../reconfiguration/rebalance/partition-copy.ts';
 import { UnownedRecords } from '../../reconfiguration/rebalance/unowned-records.ts';
 import { Reconfiguration } from '../../reconfiguration/reconfiguration.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
-import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
+import type { HintReplay } from '../../repair/hints/hint-replay.ts';
+import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { findSettledEpoch } from '../../repair/hints/settled-epoch.ts';
+import { DiskSpace } from '../../storage/data-directory/disk-space.ts';
 import type { Foundation } from '../foundation.ts';
+import { hintLateMs } from './wire-hints.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 /** What follows the cluster map, in a node. */
@@ -18,33 +22,41 @@ export interface ReconfigurationParts {
   readonly reconfiguration: Reconfiguration;
   readonly changePart: ChangePart;
   readonly waitingNodes: WaitingNodes;
-  readonly learnFrom: Reconfiguration['fetcher']['learnFrom'];
+  readonly droppedBuckets: DroppedBuckets;
 }
 
 export function wireReconfiguration(
-  { env, log, layout }: Foundation,
+  { env, log, layout, background }: Foundation,
   parts: {
     readonly replica: ReplicaParts;
     readonly peers: Peers;
     readonly antiEntropy: AntiEntropy;
     readonly copyPartitions: CopyPartitions;
-    readonly hints: HintTransfer;
-    readonly diskFree: () => number;
-    readonly droppedBuckets: DroppedBuckets;
+    readonly replay: HintReplay;
     /** See `StoreCatchUp`. */
     readonly isLevel: () => boolean;
   },
+  { storage, timeouts }: Config,
 ): ReconfigurationParts {
-  const { replica, peers, hints } = parts;
+  const { replica, peers, replay } = parts;
   const { store, trees, recordCache, lateWrites, checked } = replica;
   const { identity } = store;
   const shared = { env, log, layout, store };
+  const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
+  const droppedBuckets = new DroppedBuckets({
+    ...shared,
+    replica: replica.replica,
+    throttle: background.throttle('rebuild'),
+    writesEndMs: timeouts.requestMsMax + hintLateMs,
+  });
   const changePart = new ChangePart({
     ...parts,
     ...shared,
     lateWrites,
     unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
-    hints: { waitsFor: (signal) => hints.waitsFor(() => signal.aborted) },
+    droppedBuckets,
+    hints: new HintTransfer({ ...shared, hints: store.hints, replay }),
+    diskFree: () => space?.last?.free ?? 0,
     settledEpoch: () =>
       findSettledEpoch({
         hints: store.hints,
@@ -56,6 +68,15 @@ export function wireReconfiguration(
   const waitingNodes = new WaitingNodes({ layout });
   const lastStoreOf = checked.log.lastStoreOf.bind(checked.log);
   const reconfiguration = new Reconfiguration({ ...shared, peers, changePart, waitingNodes, lastStoreOf });
-  const { fetcher } = reconfiguration;
-  return { reconfiguration, changePart, waitingNodes, learnFrom: fetcher.learnFrom.bind(fetcher) };
+  return { reconfiguration, changePart, waitingNodes, droppedBuckets };
+}
+
+export function wirePartitionCopy(
+  { env, layout, background, keyHash64 }: Foundation,
+  { replica: { records, trees }, peers }: { readonly replica: ReplicaParts; readonly peers: Peers },
+  { background: { keysPerSecond } }: Config,
+): CopyPartitions {
+  const throttle = background.throttle('rebuild');
+  const dependencies = { env, layout, keyHash64, records, trees, peers, throttle, keysPerSecond };
+  return (request, signal) => new PartitionCopy(dependencies, request, signal).run();
 }

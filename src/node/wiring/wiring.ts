@@ -3,6 +3,7 @@
  * other; each declares what it needs from the others.
  */
 
+import { forwardedCalls } from '../../api/key-value/forwarded-calls.ts';
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
 import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
@@ -13,34 +14,28 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
-import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Service } from '../../grpc-server/service.ts';
-import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
+import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
-import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import type { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
+import { rangeCalls } from '../../reconfiguration/rebalance/range-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
 import { replicaCalls } from '../../replica/placed-records.ts';
 import type { PlacedKey } from '../../replica/replica.ts';
-import { DiskSpace } from '../../storage/data-directory/disk-space.ts';
 import type { ChangeFeed } from '../../watch/change-feed.ts';
-import { type Foundation, createFoundation } from '../foundation.ts';
+import { createFoundation, type Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
 import { adoptStoredMap } from '../stored-map.ts';
 import { type AntiEntropyParts, antiEntropyCalls, wireAntiEntropy } from './wire-anti-entropy.ts';
 import { wireCoordinator } from './wire-coordinator.ts';
-import { wireDroppedBuckets } from './wire-dropped-buckets.ts';
-import { awaitHints, keepHints, replayHints } from './wire-hints.ts';
+import { keepHints, replayHints } from './wire-hints.ts';
 import { wireKeyValue } from './wire-key-value.ts';
 import { type LinearizableParts, linearizableCalls, wireLinearizable } from './wire-linearizable.ts';
-import { partitionCopyCalls, wirePartitionCopy } from './wire-partition-copy.ts';
 import { wirePeers } from './wire-peers.ts';
-import { type ReconfigurationParts, wireReconfiguration } from './wire-reconfiguration.ts';
+import { type ReconfigurationParts, wirePartitionCopy, wireReconfiguration } from './wire-reconfiguration.ts';
 import { type ReplicaParts, wireReplica } from './wire-replica.ts';
 import { wireScan } from './wire-scan.ts';
-import { wireStoreRebuild } from './wire-store-rebuild.ts';
 import { type Tombstones, wireTombstones } from './wire-tombstones.ts';
 import { wireChangeFeed, wireWatches } from './wire-watch.ts';
 
@@ -55,7 +50,6 @@ export interface NodeParts
   readonly startedAtMicros: number;
   readonly peers: Peers;
   readonly replay: HintReplay;
-  readonly droppedBuckets: DroppedBuckets;
   readonly storeRebuild: StoreRebuild;
   readonly tombstones: Tombstones;
   readonly coordinator: Coordinator;
@@ -75,9 +69,9 @@ export interface NodeParts
 export async function wireNode(
   config: Config,
   overrides: NodeOverrides,
-  laid?: Foundation,
+  created?: Foundation,
 ): Promise<NodeParts> {
-  const foundation = laid ?? (await createFoundation(config, overrides));
+  const foundation = created ?? (await createFoundation(config, overrides));
   const { env, log, layout } = foundation;
   const store = await openStore(foundation, config, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
@@ -89,12 +83,12 @@ export async function wireNode(
   const tombstones = wireTombstones(foundation, { ...replica, collectLinearizable }, config);
   const startedAtMicros = env.clock.wallMicros();
   // Made after the links, which tell it of newer maps.
-  let follow: ReconfigurationParts | undefined;
+  let changing: ReconfigurationParts | undefined;
   const peers = wirePeers(foundation, replica, config, {
     startedAtMicros,
     ...overrides,
-    onNewerMap: (node, address) => follow?.learnFrom(node, address),
-    onJoining: (stream) => follow?.waitingNodes.accept(stream),
+    onNewerMap: (node, address) => changing?.reconfiguration.fetcher.learnFrom(node, address),
+    onJoining: (stream) => changing?.waitingNodes.accept(stream),
   });
   const onUnexpected = (error: unknown): void => log.error({ error }, 'a replica call failed unexpectedly');
   const local = new LocalReplica(layout.self.id, {
@@ -111,41 +105,39 @@ export async function wireNode(
   );
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
-  const storeRebuild = await wireStoreRebuild(foundation, replica, {
-    copyPartitions,
-    comparing: () => antiEntropy,
-  });
-  const agreeing = wireLinearizable(
+  const storeRebuild = new StoreRebuild(
+    { env, log, layout, copyPartitions, comparing: () => antiEntropy },
+    { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() },
+  );
+  const paxos = wireLinearizable(
     foundation,
     { replica, peers, storeRebuild },
     { startedAtMicros, heartbeatMs: config.heartbeat.intervalMs, graceMs: config.tombstones.graceMs },
   );
-  linearizable = agreeing;
+  linearizable = paxos;
   const repairs = {
     repairLater: (bucket: Bucket, recordKey: Uint8Array): void =>
       bucket.conflictPolicy === 'linearizable'
-        ? agreeing.keyMaintenance.later(recordKey, bucket.replication)
+        ? paxos.keyMaintenance.later(recordKey, bucket.replication)
         : coordinator.repairLater(bucket, recordKey),
   };
   const changes = wireChangeFeed(foundation, replica, config);
   const { onEqual } = changes;
   const comparing = { replica, peers, storeRebuild, coordinator: repairs, onEqual };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
-  const space = config.storage.engine === 'memory' ? undefined : new DiskSpace(config.storage.path);
-  const droppedBuckets = wireDroppedBuckets(foundation, replica, config);
-  follow = wireReconfiguration(foundation, {
-    droppedBuckets,
+  const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
+  const rebalancing = {
     replica,
     peers,
     antiEntropy: antiEntropy.antiEntropy,
     copyPartitions,
-    hints: awaitHints(foundation, { hints: replica.store.hints, replay }),
-    diskFree: () => space?.last?.free ?? 0,
-    isLevel: () => antiEntropy.storeCatchUp.isLevel,
-  });
+    replay,
+    isLevel,
+  };
+  changing = wireReconfiguration(foundation, rebalancing, config);
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
-  const { keyCoordinator: keyOperations } = agreeing;
+  const { keyCoordinator: keyOperations } = paxos;
   const services = { replica, keyOperations, tokens };
   const { scans, scanCalls } = wireScan(foundation, { replica, peers }, config);
   const hotSpots = new HotSpots(env.clock.monotonicMs());
@@ -161,20 +153,19 @@ export async function wireNode(
     ...replicaCalls(replica.records),
     ...hints.calls,
     ...antiEntropyCalls(layout, replica, storeRebuild, () => changes.feed.writtenPlace),
-    ...follow.reconfiguration.calls,
-    ...partitionCopyCalls(foundation, replica),
-    ...linearizableCalls(foundation, replica, { ...agreeing, storeRebuild }, keyValue),
+    ...changing.reconfiguration.calls,
+    ...rangeCalls({ layout, records: store.records }),
+    ...linearizableCalls(foundation, replica, { ...paxos, storeRebuild }, keyValue),
     ...scanCalls,
-    forwarded: forwardedCall(foundation, keyValue),
+    ...forwardedCalls(env.clock, keyValue),
   };
   return {
     ...foundation,
     ...replica,
     ...antiEntropy,
-    ...follow,
-    ...agreeing,
+    ...changing,
+    ...paxos,
     scans,
-    droppedBuckets,
     storeRebuild,
     startedAtMicros,
     peers,
@@ -188,16 +179,6 @@ export async function wireNode(
     peerCalls,
     reportIncident,
   };
-}
-
-/** Carries out an operation that another node has passed on. */
-function forwardedCall({ env }: Foundation, keyValue: KeyValueService): PeerCallHandlers['forwarded'] {
-  return ({ operation }, { deadlineMs, placedBy }) =>
-    keyValue.executeOperation(operation, deadlineMs - env.clock.monotonicMs(), placedBy).then(
-      (value): ReplyBody => ({ $case: 'operationResult', value }),
-      // The bytes are no operation, and nothing was done. Every other failure is part of a result.
-      (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
-    );
 }
 
 /** Logs the error of a request that failed unexpectedly. Returns the id that the client is told. */

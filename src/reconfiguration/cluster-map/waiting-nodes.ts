@@ -73,10 +73,6 @@ export class WaitingNodes implements BackgroundService {
     for (const stream of [...this.#waiting.keys()]) stream.close();
   }
 
-  close(): void {
-    this.stop();
-  }
-
   #rejectionOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {
     const { map } = this.#layout;
     if (clusterId !== '' && clusterId !== map.clusterId)

@@ -88,7 +88,7 @@ export class UnownedRecords {
     const { layout, store, trees } = this.#deps;
     const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));
     if (unowned.length === 0) return;
-    const buckets = [...layout.classes].filter(([, { replication }]) => unowned.includes(replication));
+    const buckets = [...layout.classes].filter(([, ownerClass]) => unowned.includes(ownerClass));
     await trees.emptied(partition, unowned, async () => {
       // One range costs less than several.
       if (buckets.length === layout.classes.size) await store.records.clear(partition);

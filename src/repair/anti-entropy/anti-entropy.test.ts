@@ -192,7 +192,7 @@ test('switched off it compares only when somebody asks, and what is asked comes 
   antiEntropy.start();
   expect(timers()).toBe(idle);
   const outcomes = await Promise.all(
-    others.map(({ id }) => antiEntropy.compare({ peer: id, replication: 4 })),
+    others.map(({ id }) => antiEntropy.compare({ peer: id, replication: stableOwnerClass(4) })),
   );
   expect(outcomes.map(({ kind }) => kind)).toEqual(['equal', 'equal', 'equal']);
   expect(compared.map(({ peer }) => peer)).toEqual(['b', 'c', 'd']);

@@ -99,8 +99,7 @@ export interface PeerRound {
 
 /** A comparison that somebody asks for, in addition to the schedule. */
 export interface WantedExchange extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal'> {
-  /** The owner class. */
-  readonly replication: number;
+  readonly replication: OwnerClass;
   /** Defaults to the throttle of scheduled exchanges. */
   readonly throttle?: Throttle | undefined;
   readonly signal?: AbortSignal;
@@ -193,7 +192,7 @@ export class AntiEntropy implements BackgroundService {
   }
 
   /** Compares a few keys now, even during another comparison. Rejects with EngineError. */
-  compareKeys(peer: NodeId, replication: number, keys: readonly Uint8Array[]): Promise<ExchangeOutcome> {
+  compareKeys(peer: NodeId, replication: OwnerClass, keys: readonly Uint8Array[]): Promise<ExchangeOutcome> {
     return this.#compare({ peer, replication, keys, throttle: unthrottled }, noCounts());
   }
 
@@ -297,7 +296,7 @@ export class AntiEntropy implements BackgroundService {
     const startedMs = clock.monotonicMs();
     const request = {
       ...wanted,
-      ownerClass: wanted.replication as OwnerClass,
+      ownerClass: wanted.replication,
       throttle: wanted.throttle ?? this.#deps.throttle,
       signal: wanted.signal ? AbortSignal.any([this.#tasks.signal, wanted.signal]) : this.#tasks.signal,
     };

@@ -3,7 +3,6 @@
  * trees of a partition are numbered by their owner class, ascending.
  */
 
-import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
@@ -18,8 +17,8 @@ export class BucketTrees {
   readonly #classOf: ReadonlyMap<string, OwnerClass>;
   readonly #treeOf: ReadonlyMap<number, number>;
 
-  constructor(buckets: ReadonlyMap<string, Pick<Bucket, 'replication'>>, hash64: Hash64) {
-    this.#classOf = new Map([...buckets].map(([name, { replication }]) => [name, replication as OwnerClass]));
+  constructor(buckets: ReadonlyMap<string, OwnerClass>, hash64: Hash64) {
+    this.#classOf = new Map(buckets);
     this.ownerClasses = [...new Set(this.#classOf.values())].sort((a, b) => a - b);
     this.#treeOf = new Map(this.ownerClasses.map((ownerClass, tree) => [ownerClass, tree]));
     const sorted = [...this.#classOf].map(([name, ownerClass]) => `${name} ${ownerClass}\n`).sort();

@@ -67,8 +67,6 @@ export interface ExchangeRequest {
   readonly throttle: Throttle;
   /** Ends the exchange at its next step. */
   readonly signal: AbortSignal;
-  /** The same, for a caller that has no signal. */
-  readonly isStopped?: () => boolean;
 }
 
 /** What a comparison has done so far. */
@@ -212,7 +210,7 @@ class ExchangeRun {
   }
 
   get #isOver(): boolean {
-    if (this.#request.signal.aborted || this.#request.isStopped?.()) this.#ending ??= { kind: 'stopped' };
+    if (this.#request.signal.aborted) this.#ending ??= { kind: 'stopped' };
     this.#ending ??= this.#peer.outdated;
     return this.#ending !== undefined || this.#thrown !== undefined;
   }

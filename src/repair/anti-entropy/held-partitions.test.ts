@@ -126,7 +126,7 @@ test('a new bucket has trees at once, and only partitions with older records of 
   await fill(node);
   await node.rest();
   const { rebuilt } = node.trees.progress;
-  layout.buckets.set('one', { replication: 1 });
+  layout.buckets.set('one', stableOwnerClass(1));
   node.trees.layoutChanged();
   expect(node.trees.replications).toEqual([1, 2, 3]);
   await expectTrue(node);
@@ -136,7 +136,7 @@ test('a new bucket has trees at once, and only partitions with older records of 
   const recordKey = recordKeyOf('old', new TextEncoder().encode('key'));
   const partition = partitionOf(hash64(recordKey), partitions);
   await node.records.write(partition, recordKey, new TextEncoder().encode('left'), synced);
-  layout.buckets.set('old', { replication: 2 });
+  layout.buckets.set('old', stableOwnerClass(2));
   node.trees.layoutChanged();
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(rebuilt + 1);
@@ -150,7 +150,7 @@ test('the records of a bucket that was removed, or has another N, leave the tree
   await node.trees.stop();
   const next = await TreeNode.open(engine, { layout });
   expect(next.trees.progress.stored).toBe(partitions);
-  layout.buckets.set('two', { replication: 4 });
+  layout.buckets.set('two', stableOwnerClass(4));
   next.trees.layoutChanged();
   expect(next.trees.replications).toEqual([3, 4]);
   await expectTrue(next);

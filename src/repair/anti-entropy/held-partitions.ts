@@ -4,7 +4,6 @@
  */
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
@@ -52,8 +51,8 @@ export interface HeldPartition {
 export interface HeldPartitionsDependencies {
   readonly self: NodeId;
   readonly hash64: Hash64;
-  /** All present buckets. `replication` holds the owner class. */
-  readonly buckets: ReadonlyMap<string, Pick<Bucket, 'replication'>>;
+  /** The owner class of each bucket. */
+  readonly buckets: ReadonlyMap<string, OwnerClass>;
   /** The partitions of which a node owns a copy, will get one, or still has to hand one over, ascending. */
   readonly heldPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
   /** The partitions that a node owns now, ascending. */

@@ -120,7 +120,7 @@ test('stored trees of other rules, of another format or damaged are not used, an
   await expectTrue(next);
 
   const rules = new BucketTrees(buckets, hash64).rules;
-  const others = new BucketTrees(new Map([...buckets, ['more', { replication: 3 }]]), hash64).rules;
+  const others = new BucketTrees(new Map([...buckets, ['more', stableOwnerClass(3)]]), hash64).rules;
   await next.trees.stop();
   const read = async (under: Uint8Array): Promise<(readonly unknown[] | undefined)[]> => {
     const all = [];
@@ -346,8 +346,8 @@ test('a record that goes after its bucket has got another replication, and befor
     await look.promise;
     yield* entries(range);
   };
-  layout.buckets.set('two', { replication: 3 });
-  layout.buckets.set('new', { replication: 2 });
+  layout.buckets.set('two', stableOwnerClass(3));
+  layout.buckets.set('new', stableOwnerClass(2));
   node.trees.layoutChanged();
   for (let turn = 0; turn < 3; turn++) await new Promise((resolve) => setImmediate(resolve));
   const removed = node.pending.remove(place, () => true);

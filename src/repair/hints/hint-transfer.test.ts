@@ -30,7 +30,7 @@ async function start(isLeaving = false) {
     look: replaying.look,
     layout,
     givenUp,
-    left: () => transfer.waitsFor(() => false),
+    left: () => transfer.waitsFor(new AbortController().signal),
   };
 }
 

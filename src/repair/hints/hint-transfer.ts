@@ -54,13 +54,13 @@ export class HintTransfer {
   }
 
   /** Returns a target with hints that are due. Rejects with EngineError. */
-  async waitsFor(isStopped: () => boolean): Promise<NodeId | undefined> {
+  async waitsFor(signal: AbortSignal): Promise<NodeId | undefined> {
     const { hints, replay, env, log, layout } = this.#deps;
     this.#sinceMicros ??= env.clock.wallMicros();
     // Clients may keep adding hints, so only a leaving node waits for newer ones. Other nodes replay them after the change.
     const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : this.#sinceMicros;
     for (const target of [...hints.targets().keys()]) {
-      if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, isStopped))) continue;
+      if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, signal))) continue;
       if (replay.rejectedMs(target) < rejectedMsMax) return target;
       this.#givenUp.add(target);
       log.warn(
@@ -71,9 +71,9 @@ export class HintTransfer {
     return undefined;
   }
 
-  async #hasDue(target: NodeId, untilMicros: number, isStopped: () => boolean): Promise<boolean> {
+  async #hasDue(target: NodeId, untilMicros: number, signal: AbortSignal): Promise<boolean> {
     const { hints } = this.#deps;
-    while (!isStopped()) {
+    while (!signal.aborted) {
       this.#goBack(target);
       const places = await hints.oldest(target, this.#passed.get(target), pageSize);
       for (const place of places) {

@@ -118,9 +118,9 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     profile: 'churn',
     patches: [
       {
-        file: 'src/peer-link/peer-connection.ts',
-        was: 'if (hello.self?.clusterId === this.#deps.hello().clusterId) this.mapTold(hello.self.mapNumber);',
-        becomes: '',
+        file: 'src/peer-link/peer-link.ts',
+        was: 'const peer = reply?.self;',
+        becomes: 'const peer = undefined;',
       },
     ],
   },

@@ -169,9 +169,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'Cassandra: a node that comes back after gc_grace_seconds resurrects what was deleted',
     patches: [
       {
-        file: 'src/node/wiring/wire-peers.ts',
-        was: 'const reason = checked.log.greeted(nodeId(peer.nodeId), peer);',
-        becomes: 'const reason = void checked.log.greeted(nodeId(peer.nodeId), peer);',
+        file: 'src/membership/store-guard.ts',
+        was: 'const reason = exchangeLog.greeted(nodeId(peer.nodeId), peer);',
+        becomes: 'const reason = void exchangeLog.greeted(nodeId(peer.nodeId), peer);',
       },
     ],
   },

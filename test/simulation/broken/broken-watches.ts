@@ -74,10 +74,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/repair/anti-entropy/exchange-run.ts',
-        was: 'const ended = await this.#peer.end(replication);',
+        was: 'const ended = await this.#peer.end();',
         // Beside the last question, so that comparisons take no longer than they would.
-        becomes:
-          'const [ended] = await Promise.all([this.#peer.end(replication), this.#peer.readTree(replication, 0, [])]);',
+        becomes: 'const [ended] = await Promise.all([this.#peer.end(), this.#peer.readTree(0, [])]);',
       },
     ],
   },

@@ -25,6 +25,7 @@ import { copiesLeft } from '../../../src/core/cluster-map/copies-left.ts';
 import { recoveredMap } from '../../../src/core/cluster-map/recovered-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { descriptors } from '../../../src/gen/descriptors.ts';
@@ -208,7 +209,7 @@ function topologyOf(administration: FakeAdministration): TopologyDependencies {
     clusterId: layout.map.clusterId,
     hash64,
     buckets: layout.buckets,
-    layout: () => layout.placementFor(3).layout,
+    layout: () => layout.placementFor(stableOwnerClass(3)).layout,
     placementFor: (replication) => layout.placementFor(replication),
     viewOf: (node) => ({
       state: administration.silent.includes(node) ? 'failed' : 'up',

@@ -9,6 +9,7 @@ import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { RequestMemory } from '../../../src/core/causality/request-memory.ts';
 import { type NodeId, nodeId, partitionId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { bucketNameOf, recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
@@ -135,7 +136,9 @@ export class ComparableReplica {
         self: this.id,
         hash64,
         keyHash64: hash64,
-        buckets,
+        buckets: new Map(
+          options.buckets.map(({ name, replication }) => [name, stableOwnerClass(replication)]),
+        ),
         heldPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
         ownedPartitions: (replication, node) => placementFor(replication).ownedPartitions(node),
         records: this.store,

@@ -5,7 +5,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type NodeId, nodeId, type PartitionId, replicaId } from '../../../src/core/identity.ts';
 import type { Layout } from '../../../src/core/layout/layout.ts';
-import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
+import { type OwnerClass, stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
@@ -33,9 +33,9 @@ const hash64 = await loadHash64();
 /** Q. */
 export const partitions = 4;
 /** Two replications, so that some partitions have one tree to keep and some have two. */
-export const buckets: ReadonlyMap<string, { readonly replication: number }> = new Map([
-  ['two', { replication: 2 }],
-  ['three', { replication: 3 }],
+export const buckets: ReadonlyMap<string, OwnerClass> = new Map([
+  ['two', stableOwnerClass(2)],
+  ['three', stableOwnerClass(3)],
 ]);
 export const self: NodeId = nodeId('n1');
 export const peers: readonly NodeId[] = [nodeId('n2'), nodeId('n3')];
@@ -51,7 +51,7 @@ const placementFor = (replication: number): Placement => placements.get(replicat
 
 /** What a node may be told of a cluster map. */
 export interface TreeLayout {
-  readonly buckets: Map<string, { readonly replication: number }>;
+  readonly buckets: Map<string, OwnerClass>;
   heldPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
   ownedPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
 }
@@ -172,7 +172,7 @@ export class TreeNode {
 
   /** Drops what a partition holds of the buckets with this replication, as a node does that has handed them over. */
   async empty(partition: PartitionId, replication: number): Promise<void> {
-    const names = [...this.#layout.buckets].filter(([, bucket]) => bucket.replication === replication);
+    const names = [...this.#layout.buckets].filter(([, ownerClass]) => ownerClass === replication);
     await this.trees.emptied(partition, [replication], async () => {
       for (const [name] of names) await this.records.clear(partition, name);
     });
@@ -216,8 +216,7 @@ export class TreeNode {
     const leaves = new Uint8Array(leavesPerPartition * 8);
     const view = new DataView(leaves.buffer);
     for await (const [recordKey, read] of this.records.entries(partition)) {
-      const bucket = this.#layout.buckets.get(splitRecordKey(recordKey).bucket);
-      if (bucket?.replication !== replication) continue;
+      if (this.#layout.buckets.get(splitRecordKey(recordKey).bucket) !== replication) continue;
       const token = hash64(recordKey);
       const element = elementHash(token, read.kind === 'found' ? hash64(read.record) : corruptDigest);
       const at = 8 * leafOf(token, partitions);
@@ -244,7 +243,7 @@ export interface BucketPlace extends RecordPlace {
 export function placeOf(key: number): BucketPlace {
   const name = key % 2 === 0 ? 'two' : 'three';
   const recordKey = recordKeyOf(name, new TextEncoder().encode(`key ${key}`));
-  const bucket = buckets.get(name) as { readonly replication: number };
+  const bucket = { replication: buckets.get(name) as OwnerClass };
   return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket };
 }
 

@@ -1,0 +1,20 @@
+import type { Clock } from '../../env/env.ts';
+import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
+import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
+import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
+import type { KeyValueService } from './key-value-service.ts';
+
+/** Returns the handler for operations that another node forwards. */
+export function forwardedCalls(
+  clock: Clock,
+  keyValue: Pick<KeyValueService, 'executeOperation'>,
+): Pick<PeerCallHandlers, 'forwarded'> {
+  return {
+    forwarded: ({ operation }, { deadlineMs, placedBy }) =>
+      keyValue.executeOperation(operation, deadlineMs - clock.monotonicMs(), placedBy).then(
+        (value): ReplyBody => ({ $case: 'operationResult', value }),
+        // Only an undecodable operation rejects, and nothing was done then. Every other failure is part of the result.
+        (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
+      ),
+  };
+}

@@ -1,0 +1,12 @@
+import { expect, test } from 'vitest';
+import { nextWatermark } from './watermark.ts';
+
+const second = 1_000_000;
+
+test.for([
+  ['leads the wall clock', 103, 100, 100, 105 * second],
+  ['gains little on a hybrid clock that resumed from it', 105, 100, 105, 105.5 * second],
+  ['increases after the wall clock moves back', 105, 10, 100, 105 * second + 1],
+] as const)('the watermark %s', ([, stored, wall, hybrid, expected]) => {
+  expect(nextWatermark(stored * second, wall * second, hybrid * second)).toBe(expected);
+});

@@ -1,0 +1,56 @@
+import type { BackgroundService } from '../env/background-service.ts';
+import { WatermarkWriter } from '../storage/watermark-writer.ts';
+import type { NodeParts } from './wiring/wiring.ts';
+
+/** Starts a node's background services, and stops them in an order that is safe for its data. */
+export class ServiceRunner {
+  readonly #parts: NodeParts;
+  readonly #watermark: WatermarkWriter;
+  /** These keep running while the client port drains, because requests in flight may need them. */
+  readonly #dataServices: readonly BackgroundService[];
+  /** These stop first, so that no client waits for work that this node won't finish. */
+  readonly #controlServices: readonly BackgroundService[];
+
+  constructor(parts: NodeParts) {
+    this.#parts = parts;
+    this.#watermark = new WatermarkWriter({ ...parts, identity: parts.store.identity });
+    this.#dataServices = [
+      this.#watermark,
+      parts.changeFeed,
+      parts.background,
+      parts.replay,
+      parts.antiEntropy,
+      parts.tombstones.collection,
+      parts.storedBytes,
+    ];
+    this.#controlServices = [
+      parts.reconfiguration,
+      parts.waitingNodes,
+      parts.leaders,
+      parts.changePart,
+      parts.droppedBuckets,
+      parts.storeRebuild,
+      { stop: () => parts.operations.stop() },
+    ];
+  }
+
+  /** Resolves when the node may serve clients. Rejects with EngineError. */
+  async start(): Promise<void> {
+    this.#parts.trees.start();
+    for (const service of [...this.#dataServices, ...this.#controlServices]) service.start?.();
+    await this.#watermark.save();
+  }
+
+  /** Calls `drain` to finish the clients' requests. The store may be closed when this resolves. */
+  async stop(drain: () => Promise<void>): Promise<void> {
+    const stopping = this.#controlServices.map((service) => service.stop());
+    await drain();
+    stopping.push(...this.#dataServices.map((service) => service.stop()));
+    // Closing the peer links fails the services' calls in flight. The links must also close before the store. Otherwise, the store
+    // could reject a write that is still sent to a peer, and the next process would reuse its dot.
+    await this.#parts.peers.stop();
+    await Promise.all(stopping);
+    // The trees are saved last, after every service that can change a record has stopped.
+    await this.#parts.trees.stop();
+  }
+}

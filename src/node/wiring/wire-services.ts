@@ -1,0 +1,74 @@
+import { accessService } from '../../api/admin/access-service.ts';
+import { audited } from '../../api/admin/audited-service.ts';
+import { bucketService } from '../../api/admin/bucket-service.ts';
+import { clusterService } from '../../api/admin/cluster-service.ts';
+import { diagnosticService, type NodeSnapshot } from '../../api/admin/diagnostic-service.ts';
+import { operationService } from '../../api/admin/operation-service.ts';
+import { topologyService } from '../../api/admin/topology-service.ts';
+import { RevisionAdvance } from '../../api/linearizable/revision-advance.ts';
+import { exportService } from '../../api/transfer/export-service.ts';
+import type { Config } from '../../config/config.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Service } from '../../grpc-server/service.ts';
+import { addressesOfNode, viewOfNode } from '../node-view.ts';
+import type { NodeParts } from './wiring.ts';
+
+/** Builds the gRPC services of the client port. */
+export function wireServices(
+  parts: NodeParts,
+  config: Config,
+  snapshot: () => NodeSnapshot,
+): readonly Service[] {
+  const { env, coordinator, layout, keyValue } = parts;
+  const { buckets, hash64, placementFor } = layout;
+  const { operations, antiEntropy, sampledStore, background } = parts;
+  const { administration } = parts.reconfiguration;
+  const revisions = new RevisionAdvance(administration, layout);
+  const topology = {
+    clusterId: config.cluster.id,
+    hash64,
+    buckets,
+    layout: () => layout,
+    placementFor,
+    viewOf: (node: NodeId) => viewOfNode(parts, config, node),
+    onViewChange: (listener: () => void) => parts.peers.onViewChange(listener),
+    timers: env.timers,
+    addressesOf: (node: NodeId) => addressesOfNode(layout, node),
+  };
+  const services = [
+    keyValue.service,
+    parts.watches,
+    topologyService(topology, config.limits),
+    diagnosticService(
+      {
+        self: config.node,
+        env,
+        coordination: coordinator,
+        topology,
+        snapshot,
+        sampledStore,
+        hotSpots: parts.hotSpots,
+      },
+      config.limits,
+    ),
+    bucketService(buckets),
+    clusterService({ administration, carried: { ...config.limits, ...config.peers }, layout }),
+    accessService({ clock: env.clock, administration, layout }),
+    operationService({
+      self: config.node,
+      env,
+      operations,
+      repair: { env, antiEntropy, throttle: background.throttle('comparison') },
+      buckets,
+      ownerClassOf: layout.ownerClassOf,
+      deletions: {
+        node: keyValue.node,
+        operations: keyValue.operations,
+        scans: parts.scans,
+        throttle: background.throttle('comparison'),
+      },
+    }),
+    exportService({ ...keyValue.node, admission: parts.admission, coordinator, revisions }, config.timeouts),
+  ];
+  return services.map((service) => audited(service, parts.access.audit));
+}
