@@ -1,6 +1,6 @@
 /**
- * What may be used in a time: a token bucket that holds one second's worth. It may go into debt, because an answer's size is known only
- * afterwards, and one request may be larger than a second's worth. Then the next one waits until the debt is paid.
+ * A token bucket that holds one second of its rate. It can go into debt, because a response's size is known only afterward and a
+ * single request may exceed the capacity. The next request then waits until the debt is paid.
  */
 
 export class Allowance {
@@ -12,7 +12,7 @@ export class Allowance {
     this.#atMs = nowMs;
   }
 
-  /** Milliseconds until something may be used. 0: now. The rate may differ from call to call. */
+  /** Returns the milliseconds until tokens are available, or 0 if they already are. The rate may change between calls. */
   waitMs(perSecond: number, nowMs: number): number {
     this.#left = Math.min(
       holds(perSecond),
@@ -27,7 +27,7 @@ export class Allowance {
   }
 }
 
-/** At least one, or a share of less than one a second would never be enough. */
+/** Returns the capacity. It's at least 1, because a smaller bucket could never hold a whole token. */
 function holds(perSecond: number): number {
   return Math.max(1, perSecond);
 }

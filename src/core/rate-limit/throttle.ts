@@ -1,24 +1,21 @@
-/** What work that no client waits for asks before it goes on: see background-governor.ts. */
-
 /**
- * Kinds of background work, in the order of their priority: `urgent` is what somebody may already miss (hints, repairs of keys
- * that a read found), then `comparison` (anti-entropy and what it repairs), then `scan` (what clients list), then `rebuild` (trees read
- * from the disk).
+ * The classes of background work, from highest to lowest priority: `urgent` (hint replay and read repair), `comparison`
+ * (anti-entropy), `scan` (client scans) and `rebuild` (rebuilding Merkle trees from disk).
  */
 export type BackgroundClass = 'urgent' | 'comparison' | 'scan' | 'rebuild';
 
-/** All classes, the most urgent first. */
+/** All classes, highest priority first. */
 export const backgroundClasses: readonly BackgroundClass[] = ['urgent', 'comparison', 'scan', 'rebuild'];
 
-/** Where background work takes the tokens for what it is about to do, before it does it. */
+/** Limits the rate of background work, which takes tokens before each step. See background-governor.ts. */
 export interface Throttle {
   /**
-   * Resolves when work on so many keys and so many bytes (read, sent or written) may go on; first come, first served. Never
-   * rejects. A cost larger than a second's rate is granted as well: those behind it wait for that. After a stop it resolves at
-   * once, so that loops come to see that they were stopped.
+   * Resolves when the caller may process this many keys and bytes (read, sent or written). Serves callers in order and never
+   * rejects. A cost above one second's rate is also granted, and delays later callers. Once the throttle is stopped, this resolves
+   * immediately so that loops can exit.
    */
   take(keys: number, bytes: number): Promise<void>;
 }
 
-/** Lets everything through: for tests, and where nothing is to be held back. */
+/** A throttle with no limit. */
 export const unthrottled: Throttle = { take: () => Promise.resolve() };

@@ -1,61 +1,58 @@
 /**
- * A token bucket that may go into debt: work begins while the bucket holds something, and is charged in full. So a cost larger
- * than the burst is possible, and the mean still keeps to the rate.
+ * A token bucket that can go into debt. Work starts whenever the bucket is not in debt, and is charged in full. A cost can
+ * therefore exceed the burst size while the average stays within the rate.
  *
- * Laws (test/property/background.test.ts): between two moments no more is charged than rate x time + burst + the last charge;
- * whoever waits the time told finds the bucket open.
+ * Invariants (test/property/background.test.ts): the total charged in any interval is at most rate x time + burst + the last
+ * charge. A caller that waits for `waitMs` finds tokens available.
  */
 
 import { assert } from '../assert.ts';
 
-/** How fast a bucket fills, and how much it holds. */
 export interface TokenBucketOptions {
-  /** Tokens a second. More than 0. */
+  /** Must be greater than 0. */
   readonly ratePerSecond: number;
-  /** How many seconds of its rate the bucket holds when full. Default 0.1. Longer lets more through at once after a pause. */
+  /** The capacity, in seconds of the rate. Defaults to 0.1. */
   readonly burstSeconds?: number;
 }
 
-/** Tokens of one kind: bytes, or keys. */
 export class TokenBucket {
   readonly #burstSeconds: number;
   #ratePerSecond: number;
   #level: number;
   #atMs: number;
 
-  /** Full at `nowMs` (monotonic). */
+  /** Creates a bucket that is full at the monotonic time `nowMs`. */
   constructor(options: TokenBucketOptions, nowMs: number) {
-    assert(options.ratePerSecond > 0, 'a token bucket fills');
+    assert(options.ratePerSecond > 0, 'the rate must be positive');
     this.#burstSeconds = options.burstSeconds ?? 0.1;
     this.#ratePerSecond = options.ratePerSecond;
     this.#level = this.#burst;
     this.#atMs = nowMs;
   }
 
-  /** Tokens a second, now. */
   get ratePerSecond(): number {
     return this.#ratePerSecond;
   }
 
-  /** Fills by another rate from now on. What is owed stays owed. */
+  /** Changes the rate. Any debt remains. */
   setRate(ratePerSecond: number, nowMs: number): void {
-    assert(ratePerSecond > 0, 'a token bucket fills');
+    assert(ratePerSecond > 0, 'the rate must be positive');
     this.#fill(nowMs);
     this.#ratePerSecond = ratePerSecond;
     this.#level = Math.min(this.#level, this.#burst);
   }
 
-  /** Charges `amount`, which may leave a debt. Ask `waitMs` before. */
+  /** Charges `amount`, which may leave a debt. Check `waitMs` first. */
   charge(amount: number, nowMs: number): void {
-    assert(amount >= 0, 'tokens are taken, not given back');
+    assert(amount >= 0, 'the amount must not be negative');
     this.#fill(nowMs);
     this.#level -= amount;
   }
 
-  /** How long until something may be charged, in milliseconds: 0 is now. */
+  /** Returns the milliseconds until the next charge is allowed, or 0 if it already is. */
   waitMs(nowMs: number): number {
     this.#fill(nowMs);
-    // Upwards, and a debt so small that it is a rounding error counts as none: or a waiter would come back a moment early for ever.
+    // Round up and ignore floating-point residue. Otherwise a waiter could keep waking slightly too early.
     if (this.#level >= -1e-9 * this.#ratePerSecond) return 0;
     return Math.max(1, Math.ceil((-this.#level / this.#ratePerSecond) * 1000));
   }

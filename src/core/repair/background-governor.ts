@@ -1,46 +1,45 @@
 /**
- * How fast work may go that no client waits for: at its full rate on an idle node, and less the busier clients keep it, down to a
- * floor that is never zero. The least urgent work yields first.
+ * Sets the rate of background work. An idle node runs it at full rate. As client load grows, the rate falls toward a nonzero
+ * minimum, starting with the lowest-priority class.
  *
- * Load is one number from 0 (idle) to 1: the larger of how full the node's admission is, and how late its event loop runs. It rises
- * at once and falls slowly, so that background work stays out of the way between two bursts.
+ * Load ranges from 0 (idle) to 1, and is the larger of two measures: in-flight requests and event-loop delay. It rises immediately
+ * and decays slowly, so that background work stays throttled between bursts.
  *
- * Laws (test/property/background.test.ts): more load never means a higher rate; no class is ever faster than a more urgent one,
- * relative to its full rate; none falls below the floor; without load, and with nobody waiting, all reach the full rate again.
+ * Invariants (test/property/background.test.ts): more load never raises a rate. No class gets a larger share than a higher-priority
+ * class, or less than the minimum. With no load and no waiting work, every class returns to its full rate.
  */
 
 import { assert } from '../assert.ts';
 import { type BackgroundClass, backgroundClasses } from '../rate-limit/throttle.ts';
 
-/** What a node is doing at one moment. */
 export interface NodeLoad {
-  /** Client requests under way, and how many are let in at most. */
+  /** The number of client requests in flight, and the admission limit. */
   readonly requestsInFlight: number;
   readonly requestsInFlightMax: number;
-  /** How late the event loop calls back what is due, in milliseconds. */
   readonly eventLoopDelayMs: number;
-  /** The classes whose work waits for tokens now. */
+  /** The classes that have work waiting for tokens. */
   readonly waiting: readonly BackgroundClass[];
 }
 
-/** What of its full rate every class may use: 1 is all. */
+/** The fraction of its full rate that each class may use. */
 export type BackgroundShares = Readonly<Record<BackgroundClass, number>>;
 
-/** What load means. */
 export interface BackgroundGovernorOptions {
-  /** Least share of the full rate, more than 0. Default 0.05: work that is held back for ever is worse than slow requests. */
+  /** The minimum share, above 0. Defaults to 0.05, because starving background work is worse than slowing requests. */
   readonly shareMin?: number;
-  /** This share of the requests let in counts as full load. Default 0.25: the limit is far beyond what a node keeps up with. */
+  /**
+   * The fraction of the admission limit that counts as full load. Defaults to 0.25, since the limit far exceeds a node's capacity.
+   */
   readonly requestsFullLoad?: number;
-  /** An event loop that is no later than this is idle, in milliseconds. Default 3: a slice of background work is no load. */
+  /** The largest event-loop delay that counts as idle. Defaults to 3, so that a slice of background work isn't seen as load. */
   readonly delayMsIdle?: number;
-  /** An event loop that is this late is at full load, in milliseconds. Default 25: every request waits that long, several times. */
+  /** The event-loop delay that counts as full load. Defaults to 25. Each request pays this delay several times. */
   readonly delayMsFull?: number;
-  /** Load halves in this time after it has gone, in milliseconds. Default 1,000. */
+  /** The half-life of the load's decay. Defaults to 1,000. */
   readonly halfLifeMs?: number;
 }
 
-/** The load between which a class falls from its full rate to the floor. */
+/** The load range over which each class drops from its full rate to the minimum. */
 const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly to: number }>> = {
   urgent: { from: 0.4, to: 1 },
   comparison: { from: 0.2, to: 0.7 },
@@ -48,10 +47,9 @@ const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly
   rebuild: { from: 0, to: 0.5 },
 };
 
-/** A class whose work waits is as much load to every class that is less urgent: what comes first also gets the machine first. */
+/** The load that a class with waiting work adds for all lower-priority classes, so that they yield to it. */
 const loadOfWaiting = 0.3;
 
-/** Decides the shares of one node. */
 export class BackgroundGovernor {
   readonly #options: Required<BackgroundGovernorOptions>;
   #load = 0;
@@ -67,8 +65,8 @@ export class BackgroundGovernor {
       halfLifeMs: options.halfLifeMs ?? 1_000,
     };
     const { shareMin, delayMsIdle, delayMsFull } = this.#options;
-    assert(shareMin > 0 && shareMin <= 1, 'background work has a floor');
-    assert(delayMsFull > delayMsIdle, 'full load is later than idle');
+    assert(shareMin > 0 && shareMin <= 1, 'shareMin must be in (0, 1]');
+    assert(delayMsFull > delayMsIdle, 'delayMsFull must exceed delayMsIdle');
     this.#atMs = nowMs;
   }
 
@@ -77,7 +75,7 @@ export class BackgroundGovernor {
     return this.#load;
   }
 
-  /** Takes note of what the node is doing at `nowMs` (monotonic), and tells what every class may use from now on. */
+  /** Records a load sample at the monotonic time `nowMs`, and returns the new shares. */
   observe(load: NodeLoad, nowMs: number): BackgroundShares {
     const faded = this.#load * 0.5 ** (Math.max(0, nowMs - this.#atMs) / this.#options.halfLifeMs);
     this.#atMs = nowMs;
@@ -86,7 +84,6 @@ export class BackgroundGovernor {
     return this.shares;
   }
 
-  /** What every class may use now. */
   get shares(): BackgroundShares {
     const shares = { urgent: 1, comparison: 1, scan: 1, rebuild: 1 };
     let load = this.#load;

@@ -1,55 +1,55 @@
 /**
- * Of which epochs of which stores this node certainly knows all writes: what closed-epochs.ts needs before clocks get short. A write
- * that nobody here has seen would otherwise be taken for a known one, and dropped.
+ * Tracks, for each store, the epochs whose writes this node has provably all seen. Vector clock compaction (closed-epochs.ts) needs
+ * this proof. Without it, an unseen write would be mistaken for a known one and dropped.
  *
- * First the newest epoch of each store is noted. The store has left all earlier ones of a key when it opened that, so whatever was
- * written in them exists by now, and is in a record, a hint or a message. Then it takes three steps, with all peers in each:
+ * A cycle starts by recording each store's newest epoch. A store stops writing a key under earlier epochs when it opens a new one,
+ * so all their writes already exist in a record, a hint or a message. Three steps follow, each covering all peers:
  *
- *   messages  a grace passes: those from before have arrived, or never will
- *   hints     a comparison with each peer ends well, and the peer keeps no hints by then
- *   records   another comparison with each ends well, begun after all of those: what hints have left at one replica, or what one
- *             gave to another before it lost its disk, is here now
+ *   messages  A grace period passes, so earlier messages have arrived or never will.
+ *   hints     An exchange with each peer succeeds, and the peer has no hints left.
+ *   records   A second exchange with each peer, started after all of those, succeeds. It fetches writes that hints
+ *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
- * Then it begins anew. All of it is in memory, and holds for one cluster map and for a store that has lost nothing: whoever restarts, finds
- * a damaged record or gets another map waits again. Times are running time of this store.
+ * The cycle then repeats. The state is in memory, and is valid only for one cluster map and a store that has lost nothing. A
+ * restart, a corrupt record or a new map resets it. All times are this store's running time.
  */
 
 import { lastEpoch } from '../causality/closed-epochs.ts';
 
-/** A store as a comparison with it has found it. */
+/** The state of a store, as reported in an exchange. */
 export interface ToldStore {
-  /** The id in its dots. */
+  /** The replica ID in the store's dots. */
   readonly replica: number;
-  /** The newest that it has opened. 0: it does not say. */
+  /** The newest epoch that the store has opened, or 0 if it reports none. */
   readonly newestEpoch: number;
   readonly keepsHints: boolean;
 }
 
 export interface HistoryRules {
-  /** Within which a message arrives, or never. */
+  /** The longest time that a message can be in flight. */
   readonly graceMs: number;
 }
 
 interface Wait {
   readonly epochs: ReadonlyMap<number, number>;
-  /** Stores that clocks name, and that no member had told of when the wait began. */
+  /** Stores that appear in vector clocks but that no member had reported when the wait began. */
   readonly unknown: readonly number[];
   readonly step: 'hints' | 'records';
-  /** Comparisons count that began later. */
+  /** Only exchanges that started after this time count. */
   readonly sinceMs: number;
   readonly compared: ReadonlySet<string>;
 }
 
-/** Up to the newest epoch of a store that its node has no more. It is not closed itself: the store might come back, and go on. */
+/** The bound for a store that its node no longer has. Its newest epoch stays open, because the store might return and resume. */
 const allButTheNewest = lastEpoch - 1;
-/** More are noted later. */
+/** Unknown stores beyond this limit are recorded later. */
 const unknownMax = 10_000;
 
 export class CompleteHistory {
   readonly #rules: HistoryRules;
-  /** By the replica id in dots. */
+  /** The newest epoch of each store, by replica ID. */
   readonly #newest = new Map<number, number>();
-  /** By peer. */
+  /** The replica ID of each node's store. */
   readonly #stores = new Map<string, number>();
   readonly #complete = new Map<number, number>();
   readonly #unknown = new Set<number>();
@@ -59,7 +59,7 @@ export class CompleteHistory {
     this.#rules = rules;
   }
 
-  /** See `CompleteTo`. Notes a store that nobody has told of: it is a new one, or no member has it any more. */
+  /** Implements `CompleteTo`. Also records unreported stores, which are either new or no longer held by any member. */
   completeTo(replica: number): number {
     const epoch = this.#complete.get(replica);
     if (epoch !== undefined) return epoch;
@@ -67,28 +67,27 @@ export class CompleteHistory {
     return 0;
   }
 
-  /** What is under way. */
   get step(): 'hints' | 'records' | undefined {
     return this.#wait?.step;
   }
 
-  /** Whether a comparison with the peer that begins now would count. */
+  /** Whether an exchange with the peer would count if it started now. */
   waitsFor(peer: string, nowMs: number): boolean {
     return this.#wait === undefined || (nowMs > this.#wait.sinceMs && !this.#wait.compared.has(peer));
   }
 
-  /** The node has this store now: a peer, or this node itself. */
+  /** Records the current store of a node, which may be this node. */
   isStoreOf(node: string, replica: number, newestEpoch: number): void {
     const before = this.#stores.get(node);
     if (before !== undefined && before !== replica) this.#newest.set(before, allButTheNewest);
     this.#stores.set(node, replica);
-    // It was taken for one that is gone, and is back.
+    // The store was presumed gone, but has returned.
     if (this.#newest.get(replica) === allButTheNewest) this.#complete.delete(replica);
     this.#newest.set(replica, newestEpoch);
     this.#unknown.delete(replica);
   }
 
-  /** A comparison with the peer has ended well. */
+  /** Records a successful exchange with the peer. */
   compared(peer: string, startedAtMs: number, store: ToldStore): void {
     this.isStoreOf(peer, store.replica, store.newestEpoch);
     const wait = this.#wait;
@@ -98,8 +97,8 @@ export class CompleteHistory {
   }
 
   /**
-   * Goes on if it can. `peers`: all that have to be compared with. `keepsHints`: whether this node does. `lost`: stores that every
-   * member refuses for ever.
+   * Moves to the next step once all `peers` have synced. `keepsHints` is true if this node has hints, and `lost` lists the stores
+   * that every member rejects permanently.
    */
   advance(
     nowMs: number,
@@ -117,11 +116,11 @@ export class CompleteHistory {
       return;
     }
     for (const [replica, epoch] of wait.epochs) {
-      // Lower: it was taken for one that was gone.
+      // Skip a store that was presumed gone but has returned.
       const isBack = epoch === allButTheNewest && this.#newest.get(replica) !== allButTheNewest;
       if (epoch > (this.#complete.get(replica) ?? 0) && !isBack) this.#complete.set(replica, epoch);
     }
-    // All members have told their stores since these were met.
+    // Every member has reported its store since these IDs were first seen, so they are gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
     this.#begin(nowMs, lost);

@@ -1,11 +1,10 @@
 /**
- * One walk down the Merkle trees of two replicas, to the leaves under which they differ (Merkle 1979; as Dynamo uses it:
- * DeCandia et al., SOSP 2007, section 4.7). It is told the hashes of both sides and says which to ask for next; who asks, and
- * how, is the shell's business.
+ * Descends the Merkle trees of two replicas to find the leaves that differ (Merkle 1979; Dynamo, DeCandia et al., SOSP 2007,
+ * section 4.7). The caller does the I/O: it supplies the hashes from both sides and learns which to fetch next.
  *
- * Laws (test/property/comparison.test.ts): it names exactly the leaves whose hashes differ, each once, in ascending order; equal
- * trees cost one question; no question has more than `parentsMax` parents, and what it remembers is bounded by the
- * partitions, not by the keys. Depth first: what was found is repaired while the rest is still to be compared.
+ * Invariants (test/property/comparison.test.ts): the walk reports exactly the differing leaves, once each, in ascending order.
+ * Equal trees cost one request. A request has at most `parentsMax` parents, and memory is bounded by the number of partitions, not
+ * keys. The walk is depth first, so repairs start before it ends.
  */
 
 import { assert } from '../assert.ts';
@@ -14,33 +13,32 @@ import { isAwaitingVote } from '../cluster-map/voting-stores.ts';
 import type { NodeId } from '../identity.ts';
 import { type TreeLevel, treeHashBytes } from './merkle-tree.ts';
 
-/** The shape of the tree that two replicas hold of what they share. */
+/** The shape of the tree over the partitions that two replicas share. */
 export interface TreeShape {
-  /** Partitions that both are homes of. At least 1. */
+  /** The number of shared partitions, at least 1. */
   readonly partitions: number;
-  /** Partitions under one node of level 1, but for the last. */
+  /** The number of partitions under each level 1 node, except the last. */
   readonly groupSize: number;
-  /** Leaves under a partition. */
+  /** The number of leaves per partition. */
   readonly leaves: number;
 }
 
-/** What to do next. */
 export type ExchangeStep =
-  /** Get the hashes of these parents' children from both sides, and tell them. Level 0 and 1 have no parents. */
+  /** Fetch the child hashes of these parents from both sides and pass them to `told`. Levels 0 and 1 have no parents. */
   | { readonly kind: 'ask'; readonly level: TreeLevel; readonly parents: readonly number[] }
-  /** The keys under these leaves differ. `partition`: its place among the partitions that both share. */
+  /** The keys under these leaves differ. `partition` is an index into the shared partitions. */
   | { readonly kind: 'differ'; readonly partition: number; readonly leaves: readonly number[] }
   | { readonly kind: 'done' };
 
-/** Parents of one question at most, so that its answer has at most 32 KiB with groups of 64 and 64 leaves. */
+/** The most parents per request. With 64 children each, a response is at most 32 KiB. */
 export const parentsMax = 64;
 
 type Ask = Extract<ExchangeStep, { kind: 'ask' }>;
 
-/** A walk. Call `next`; after each `ask`, call `told` once. */
+/** One tree walk. Call `next` repeatedly, and call `told` once after each `ask` step. */
 export class Exchange {
   readonly #shape: TreeShape;
-  /** Nodes known to differ whose children are not asked for yet, ascending, by level. */
+  /** The differing tree nodes whose children haven't been requested yet, in ascending order. */
   readonly #differing: { groups: number[]; partitions: number[] } = { groups: [], partitions: [] };
   readonly #found: Extract<ExchangeStep, { kind: 'differ' }>[] = [];
   #asked: Ask | undefined;
@@ -48,25 +46,24 @@ export class Exchange {
   #settled = 0;
 
   constructor(shape: TreeShape) {
-    assert(shape.partitions >= 1, 'nodes that share no partition have nothing to compare');
-    assert(shape.groupSize >= 1 && shape.leaves >= 1, 'a tree node has children');
+    assert(shape.partitions >= 1, 'an exchange needs at least one shared partition');
+    assert(shape.groupSize >= 1 && shape.leaves >= 1, 'a tree node must have children');
     this.#shape = shape;
   }
 
-  /** How much of what both share is known to be equal or was named as differing: 0 to 1. */
+  /** The fraction of shared partitions that are known to be equal or have been reported as differing. */
   get progress(): number {
     return this.#settled / this.#shape.partitions;
   }
 
-  /** The next step. Call it again after `told`, or after a `differ` was taken note of. */
   next(): ExchangeStep {
-    assert(this.#asked === undefined, 'a question is answered before the next one');
+    assert(this.#asked === undefined, 'the previous request is still pending');
     const found = this.#found.shift();
     if (found !== undefined) return found;
     if (this.#begun === 'no') return this.#ask({ kind: 'ask', level: 0, parents: [] });
     if (this.#begun === 'root') return this.#ask({ kind: 'ask', level: 1, parents: [] });
     const { groups, partitions } = this.#differing;
-    // The deepest first: what has been found differing is settled before more is looked for.
+    // Depth first: resolve known differences before searching for more.
     if (partitions.length > 0) {
       return this.#ask({ kind: 'ask', level: 3, parents: partitions.splice(0, parentsMax) });
     }
@@ -75,12 +72,12 @@ export class Exchange {
   }
 
   /**
-   * What both sides answered to the question: the hashes of the children of each parent, one after another. False: one of the
-   * answers has not the length that it must have, and the walk is over.
+   * Takes both responses to the pending request, each the concatenated child hashes of all parents. Returns false if either has the
+   * wrong length, which ends the walk.
    */
   told(own: Uint8Array, theirs: Uint8Array): boolean {
     const asked = this.#asked;
-    assert(asked !== undefined, 'an answer follows a question');
+    assert(asked !== undefined, 'no request is pending');
     const expected = this.#childrenOf(asked);
     const bytes = expected.reduce((sum, { count }) => sum + count, 0) * treeHashBytes;
     if (own.length !== bytes || theirs.length !== bytes) return false;
@@ -101,7 +98,7 @@ export class Exchange {
     return query;
   }
 
-  /** The children of each parent: groups and partitions by their place, leaves by theirs in the partition. */
+  /** Returns the index range of each parent's children. */
   #childrenOf({ level, parents }: Ask): readonly { readonly first: number; readonly count: number }[] {
     const { partitions, groupSize, leaves } = this.#shape;
     switch (level) {
@@ -115,7 +112,7 @@ export class Exchange {
           count: Math.min(groupSize, partitions - group * groupSize),
         }));
       case 3:
-        // A leaf's number begins anew in each partition; `first` carries the partition.
+        // Leaf numbers restart in each partition, so `first` encodes the partition.
         return parents.map((partition) => ({ first: partition * leaves, count: leaves }));
     }
   }

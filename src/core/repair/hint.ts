@@ -1,9 +1,9 @@
-/** Hinted hand-off (Dynamo, section 4.6): a node keeps a record for a replica that is unreachable. */
+/** Hinted handoff (Dynamo, section 4.6): a node keeps a record for a replica that is unreachable. */
 
 import type { ClusterMap, PartitionOwners } from '../cluster-map/cluster-map.ts';
 import type { NodeId } from '../identity.ts';
 
-/** What became of a hint: it is on the disk of the node that keeps it, or that node has no room, and certainly stored nothing. */
+/** The result of storing a hint: it's on disk, or the node has no room and definitely stored nothing. */
 export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
 
 type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;

@@ -1,36 +1,30 @@
 /**
- * What differs between two listings of keys and digests that come in pages, in ascending order of keys: a merge join. It
- * says whose next page it needs, and holds one page of each side at most.
+ * A merge join of two paged listings of keys and digests, both sorted by key. It holds at most one page from each side.
  *
- * Law (test/property/comparison.test.ts): it names exactly the keys that one side lacks, or whose digests differ or are
- * missing (a damaged record equals nothing, not even another damaged one), each once, in ascending order.
+ * Invariant (test/property/comparison.test.ts): it reports exactly the keys that one side lacks, or whose digests differ or are
+ * missing, once each and in ascending order.
  */
 
 import { assert } from '../assert.ts';
 import { compareBytes } from '../bytes.ts';
 
-/** One key of a listing. */
 export interface ListedKey {
   readonly key: Uint8Array;
-  /** The digest of its record. Empty: the record is damaged. */
+  /** The digest of the record, or empty if the record is corrupt. */
   readonly digest: Uint8Array;
 }
 
-/** A part of a listing: what lies behind the page before it. */
 export interface ListingPage {
   readonly entries: readonly ListedKey[];
-  /** Whether there is more behind the last entry. Then there is at least one entry. */
+  /** True if another page follows, in which case this page must not be empty. */
   readonly more: boolean;
 }
 
-/** Whose listing. */
 export type ListingSide = 'own' | 'theirs';
 
-/** What to do next. */
 export type ListingStep =
-  /** Get the next page of this side, behind this key (from the first one where there is none), and give it. */
+  /** Fetch this side's page after the key `after` (the first page if undefined), and pass it to `give`. */
   | { readonly kind: 'page'; readonly side: ListingSide; readonly after: Uint8Array | undefined }
-  /** These keys differ. */
   | { readonly kind: 'differ'; readonly keys: readonly Uint8Array[] }
   | { readonly kind: 'done' };
 
@@ -41,17 +35,16 @@ interface Side {
   last: Uint8Array | undefined;
 }
 
-/** The join of two listings. */
 export class ListingDifference {
   readonly #sides: Readonly<Record<ListingSide, Side>> = { own: unread(), theirs: unread() };
   #compared = 0;
 
-  /** Keys that were looked at so far, those that both have counted once. */
+  /** The number of distinct keys compared so far. */
   get compared(): number {
     return this.#compared;
   }
 
-  /** The next step. Call it again after `give`, or after a `differ` was taken note of. */
+  /** Returns the next step. After a `page` step, call `give` before calling this again. */
   next(): ListingStep {
     const differing = this.#join();
     if (differing.length > 0) return { kind: 'differ', keys: differing };
@@ -62,10 +55,10 @@ export class ListingDifference {
     return { kind: 'done' };
   }
 
-  /** The page that was asked for. False: it is no such page (not ascending, or says "more" and has nothing), and the join is over. */
+  /** Supplies the requested page. Returns false, which ends the join, if the page is out of order or is empty with `more` set. */
   give(side: ListingSide, page: ListingPage): boolean {
     const state = this.#sides[side];
-    assert(state.position === state.entries.length && state.more, 'a page is given when it was asked for');
+    assert(state.position === state.entries.length && state.more, 'no page was requested for this side');
     if (page.more && page.entries.length === 0) return false;
     let last = state.last;
     for (const { key } of page.entries) {
@@ -79,14 +72,14 @@ export class ListingDifference {
     return true;
   }
 
-  /** Goes on until a side needs its next page. */
+  /** Advances until one side needs its next page, and returns the differing keys. */
   #join(): Uint8Array[] {
     const { own, theirs } = this.#sides;
     const differing: Uint8Array[] = [];
     for (;;) {
       const ours = own.entries[own.position];
       const other = theirs.entries[theirs.position];
-      // A side without a next entry says something only when it has no next page either.
+      // A side is exhausted only if it also has no further page.
       if ((ours === undefined && own.more) || (other === undefined && theirs.more)) return differing;
       if (ours === undefined && other === undefined) return differing;
       this.#compared++;
@@ -103,7 +96,7 @@ function unread(): Side {
   return { entries: [], position: 0, more: true, last: undefined };
 }
 
-/** A damaged record has no digest, and equals nothing. */
+/** A corrupt record has no digest and equals nothing, not even another corrupt record. */
 function sameDigest(a: Uint8Array, b: Uint8Array): boolean {
   return a.length > 0 && a.length === b.length && compareBytes(a, b) === 0;
 }

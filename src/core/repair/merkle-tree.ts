@@ -1,28 +1,27 @@
 /**
- * The Merkle trees by which two replicas find what differs without sending it (Merkle 1987; Dynamo, DeCandia et al. 2007,
- * section 4.7), flat: a partition of the ring is cut into 64 leaves by the next bits of the keys' tokens, and a leaf is one
- * 64-bit number.
+ * The Merkle trees that let two replicas find differences without transferring data (Merkle 1987; Dynamo, DeCandia et al. 2007,
+ * section 4.7). Each partition is split into 64 leaves by the next bits of the key's token, and each leaf is a 64-bit hash.
  *
- * - An element is hashed from a key's token and the digest of its record; a leaf is the XOR of its elements. So the hash of a
- *   set does not depend on the order in which it came to be, and a change is two XORs: the old element out, the new one in.
- * - A parent is the XOR of its children: a partition of its leaves, a group of 64 partitions of these, the root of all.
- * - Two nodes compare the partitions that both are homes of. They list these alike, so a group needs no name but its number.
+ * - An element hashes a key's token with its record's digest, and a leaf is the XOR of its elements. The hash is therefore
+ *   independent of write order, and an update takes two XORs: one removes the old element and one adds the new.
+ * - A parent is the XOR of its children. The levels are leaves, partitions, groups of 64 partitions, and the root.
+ * - Two nodes compare the partitions that both replicate. They list them in the same order, so an index identifies a group.
  *
- * It finds accidents, not forgeries: whoever chooses records freely can make two sets that hash alike. Nodes compare these
- * hashes, and keep them on disk: how they are made may not change without a new version of the protocol and of the stored form.
+ * The hash detects accidents, not attacks: anyone who can choose records can construct a collision. Hashes are sent to peers and
+ * stored on disk, so changing how they're computed requires new protocol and storage format versions.
  */
 
 import { assert } from '../assert.ts';
 import type { PartitionId } from '../identity.ts';
 import type { Token } from '../layout/token.ts';
 
-/** Leaves of a partition. With 4,096 partitions a leaf of a million keys is about four. */
+/** With 4,096 partitions and a million keys, a leaf covers about four keys. */
 export const leavesPerPartition = 64;
-/** Shared partitions under one node of level 1. */
+/** The number of shared partitions under each level 1 node. */
 export const partitionsPerGroup = 64;
-/** Bytes of one hash on the wire and on disk: big-endian. */
+/** The size of a hash on the wire and on disk, where it is big-endian. */
 export const treeHashBytes = 8;
-/** Most parents that one question may name. */
+/** The most parents that one request may name. */
 export const treeParentsMax = 1_024;
 
 /** 0: the root. 1: groups of partitions. 2: the partitions of groups. 3: the leaves of partitions. */
@@ -31,18 +30,18 @@ export type TreeLevel = 0 | 1 | 2 | 3;
 /** A 64-bit hash as two unsigned 32-bit halves. */
 export type TreeHash = Token;
 
-/** What stands for the digest of a record that fails its checksum: no two replicas with damage alike must seem equal to an intact one. */
+/** The digest used for a record that fails its checksum, so that a corrupt replica never looks equal to an intact one. */
 export const corruptDigest: TreeHash = { high: 0x64616d61, low: 0x67656421 };
 
-/** Which of its partition's leaves a key belongs to: the six bits of its token below those that name the partition. */
+/** Returns a key's leaf within its partition: the six token bits after those that select the partition. */
 export function leafOf(token: Token, partitionCount: number): number {
-  // Partitions are at most 2^16, so these bits are always in the higher half.
+  // There are at most 2^16 partitions, so these bits are always in the high half.
   return (token.high << (31 - Math.clz32(partitionCount))) >>> 26;
 }
 
-/** What a key with this token and a record with this digest adds to its leaf. */
+/** Returns a key's contribution to its leaf. */
 export function elementHash(token: Token, digest: TreeHash): TreeHash {
-  // Not linear, or the records of two keys of a leaf could be exchanged unnoticed. Murmur3's rounds, in two orders.
+  // Murmur3 rounds in two orders. With a linear hash, two keys in a leaf could swap records undetected.
   let high = round(0x9e3779b9, token.high);
   high = round(high, digest.low);
   high = round(high, token.low);
@@ -70,20 +69,20 @@ function finish(hash: number): number {
 const wordsPerPartition = 2 * leavesPerPartition;
 
 /**
- * The leaves of many partitions, one behind the other. A write comes to a partition that none came to just before, so what it costs
- * is the lines of memory that it touches: with an object and an array for each partition they are twice as many.
+ * The leaves of many partitions, stored contiguously. Consecutive writes rarely hit the same partition, so cache misses dominate
+ * their cost. A separate object and array per partition would touch twice as many cache lines.
  */
 export class TreeTable {
   readonly #leaves: Uint32Array;
   readonly #partitions: Uint32Array;
 
-  /** Empty trees of so many partitions, numbered from 0: their slots. */
+  /** Creates empty trees for `slots` partitions, numbered from 0. */
   constructor(slots: number) {
     this.#leaves = new Uint32Array(slots * wordsPerPartition);
     this.#partitions = new Uint32Array(slots * 2);
   }
 
-  /** Adds an element to a leaf, or takes it out again: it is the same. */
+  /** Adds an element to a leaf or removes it. With XOR, these are the same operation. */
   toggle(slot: number, leaf: number, element: TreeHash): void {
     const at = slot * wordsPerPartition + 2 * leaf;
     const leaves = this.#leaves;
@@ -95,12 +94,12 @@ export class TreeTable {
   }
 
   leaf(slot: number, leaf: number): TreeHash {
-    assert(leaf >= 0 && leaf < leavesPerPartition, 'a partition has 64 leaves');
+    assert(leaf >= 0 && leaf < leavesPerPartition, 'leaf index out of range');
     const at = slot * wordsPerPartition + 2 * leaf;
     return { high: this.#leaves[at] as number, low: this.#leaves[at + 1] as number };
   }
 
-  /** Makes so many partitions from `slot` on the same as those of another table from `otherSlot` on. */
+  /** Copies `count` partitions from `otherSlot` of another table to `slot` of this one. */
   copy(slot: number, others: TreeTable, otherSlot: number, count: number): void {
     const leaves = others.#leaves.subarray(
       otherSlot * wordsPerPartition,
@@ -110,11 +109,13 @@ export class TreeTable {
     this.#partitions.set(others.#partitions.subarray(2 * otherSlot, 2 * (otherSlot + count)), 2 * slot);
   }
 
-  /** Of all elements of some partitions. `slotOf`: their slots, by partition; below 0 where there is none, so it is empty. */
+  /**
+   * Returns the combined hash of the partitions. `slotOf` maps each partition to its slot, or to a negative number if it's empty.
+   */
   hashOfAll(partitions: readonly PartitionId[], slotOf: Int32Array): TreeHash {
     const hashes = this.#partitions;
     let [high, low] = [0, 0];
-    // By index and without objects: comparisons ask for thousands of partitions at once, while clients wait.
+    // Avoid iterators and allocations: an exchange hashes thousands of partitions at once, which blocks client requests.
     for (let at = 0; at < partitions.length; at++) {
       const slot = slotOf[partitions[at] as number] ?? -1;
       if (slot < 0) continue;
@@ -124,13 +125,12 @@ export class TreeTable {
     return { high: high >>> 0, low: low >>> 0 };
   }
 
-  /** Of all elements of a partition. */
   hash(slot: number): TreeHash {
     return { high: this.#partitions[2 * slot] as number, low: this.#partitions[2 * slot + 1] as number };
   }
 }
 
-/** The leaves of one partition: in a table, or by themselves. A law: `hash` is the XOR of all leaves. */
+/** The leaves of one partition, either in a shared table or standalone. `hash` is always the XOR of all leaves. */
 export class PartitionTree {
   readonly #table: TreeTable;
   readonly #slot: number;
@@ -140,7 +140,7 @@ export class PartitionTree {
     this.#slot = slot;
   }
 
-  /** Adds an element to a leaf, or takes it out again: it is the same. */
+  /** Adds an element to a leaf or removes it. */
   toggle(leaf: number, element: TreeHash): void {
     this.#table.toggle(this.#slot, leaf, element);
   }
@@ -149,7 +149,6 @@ export class PartitionTree {
     return this.#table.leaf(this.#slot, index);
   }
 
-  /** Of all elements of the partition. */
   get hash(): TreeHash {
     return this.#table.hash(this.#slot);
   }
@@ -162,7 +161,7 @@ export class PartitionTree {
     return true;
   }
 
-  /** Makes this the same as another. */
+  /** Overwrites this tree with the contents of `other`. */
   assign(other: PartitionTree): void {
     for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
       const [own, its] = [this.leaf(leaf), other.leaf(leaf)];
@@ -171,28 +170,24 @@ export class PartitionTree {
   }
 }
 
-/** The trees of partitions. */
 export interface PartitionTrees {
-  /** `undefined`: it is empty. */
+  /** Returns `undefined` for an empty partition. */
   of(partition: PartitionId): PartitionTree | undefined;
-  /** The hash of all elements of some partitions. */
   hashOfAll(partitions: readonly PartitionId[]): TreeHash;
 }
 
-/** How many groups so many shared partitions make. */
 export function groupCount(sharedCount: number): number {
   return Math.ceil(sharedCount / partitionsPerGroup);
 }
 
-/** The partitions under a group, ascending. `shared`: the partitions that both nodes are homes of, ascending. */
+/** Returns the partitions in a group. `shared` lists the partitions that both nodes replicate, in ascending order. */
 export function partitionsOfGroup(shared: readonly PartitionId[], group: number): readonly PartitionId[] {
   return shared.slice(group * partitionsPerGroup, (group + 1) * partitionsPerGroup);
 }
 
 /**
- * The hashes of one level, 8 bytes each: the children of each parent one after another. Parents are group numbers at level 2
- * and partition numbers at level 3, strictly ascending; at levels 0 and 1 there are none to name. `undefined` when the question
- * makes no sense.
+ * Returns the concatenated 8-byte child hashes of each parent, or `undefined` if the request is invalid. `parents` is strictly
+ * ascending. It holds group numbers at level 2 and partition numbers at level 3, and is empty at levels 0 and 1.
  */
 export function treeHashes(
   trees: PartitionTrees,
@@ -238,7 +233,7 @@ export function treeHashes(
   }
 }
 
-/** The hash of no element. */
+/** The hash of the empty set. */
 const nothing: TreeHash = { high: 0, low: 0 };
 
 function isAscending(numbers: readonly number[]): boolean {

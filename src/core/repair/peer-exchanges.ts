@@ -1,62 +1,64 @@
 /**
- * The comparisons with one other home that ended well, as far as tombstones have to know of them. A comparison tells that
- * what was here when it began is at the peer when it ended, on stable storage. It ripens:
+ * Tracks the successful exchanges with one other replica, for tombstone collection. An exchange proves that everything this node
+ * had at its start was durable on the peer at its end. It then goes through these stages:
  *
- *   ended     confirms at once what arrived before it began
- *   ripe      a grace later: all messages from before it ended have come or died, and so have honest hints
- *   relied on once the fence around the peer's store is durable (store-fence.ts): what arrived before it began is collectable
- *   settled   an eighth of the grace later: it may be deleted
+ *   ended      Records that arrived before the exchange started are confirmed.
+ *   mature     One grace period later, all messages and valid hints from before its end have arrived or expired.
+ *   relied on  The fence for the peer's store is durable (store-fence.ts), so those records are collectable.
+ *   settled    An eighth of the grace period later, those records are deletable.
  *
- * Of all comparisons only some are kept, at least a sixteenth of the grace apart, so that the list is bounded whatever the
- * interval of comparisons is. All times are running time of this store.
+ * Retained exchanges are at least a sixteenth of the grace period apart, which bounds the list at any exchange interval. All times
+ * are this store's running time.
  *
- * What a comparison told is true only as long as the peer's store is no earlier state of itself. `stillHolds` is asked with
- * every greeting, and what does not hold any more is forgotten, but for what is relied on: there the fence refuses the greeting.
+ * The proof holds only if the peer's store isn't rolled back. Every handshake checks `stillHolds` and discards invalidated
+ * exchanges. Exchanges that are already relied on stay, because their fence rejects the handshake instead.
  */
 
 import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
 
-/** A comparison that ended well. */
+/** A successful exchange. */
 export interface EndedExchange {
-  /** Before the first hash was read; nothing that counts was still on its way to the disk then. */
+  /** A time before the first hash was read. Every relevant record had reached the disk by then. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
-  /** Who answered, from the first question to the end. */
+  /** The peer process that served the whole exchange. */
   readonly process: StoreProcess;
-  /** The mark that the peer's store held on stable storage at the end, stored after all that was compared. */
+  /** The peer's durable watermark at the end, stored after all the compared data. */
   readonly peerMark: number;
 }
 
-/** A comparison that ripens. */
+/** An exchange that is waiting out the grace period. */
 export interface MaturingExchange extends EndedExchange {
-  /** The mark of this node's own store half a grace after the end, and when it was noted: hints kept before it are refused. 0: not yet. */
+  /**
+   * This store's watermark half a grace period after the end (0 until then), and when it was recorded. Older hints are rejected.
+   */
   readonly ownMark: number;
   readonly ownMarkAtMs: number;
 }
 
-/** A comparison that collection relies on. */
+/** An exchange that tombstone collection relies on. */
 export interface ReliedExchange extends MaturingExchange {
   readonly reliedAtMs: number;
 }
 
-/** What is kept of the comparisons with one peer, for one replication. Stored as it is. */
+/** The retained exchanges with one peer for one replication factor. This structure is persisted. */
 export interface PeerExchanges {
   /** Oldest first. */
   readonly maturing: readonly MaturingExchange[];
-  /** Oldest first; the last is what is collectable by, the last that is settled what is deletable by. */
+  /** Oldest first. The last exchange determines what is collectable, and the last settled one what is deletable. */
   readonly relied: readonly ReliedExchange[];
 }
 
 export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 
-/** Kept comparisons are so far apart, as a part of the grace. */
+/** The minimum spacing of retained exchanges, as a fraction of the grace period. */
 const spacingPart = 1 / 16;
-/** Relied on for so long, as a part of the grace, before anything is deleted. */
+/** How long an exchange is relied on before anything is deleted, as a fraction of the grace period. */
 const settlePart = 1 / 8;
-/** Bound on either list: more than fit into grace and a half at that distance. */
+/** The limit for each list. It exceeds the number of exchanges that fit into 1.5 grace periods. */
 export const exchangesKeptMax = 64;
 
-/** With a comparison that has just ended. The same object: it was too close to the one before, and adds nothing. */
+/** Adds an exchange that just ended. Returns `kept` itself if the exchange is too close to the previous one or the list is full. */
 export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: number): PeerExchanges {
   const last = kept.maturing.at(-1) ?? kept.relied.at(-1);
   if (last !== undefined && ended.startedAtMs - last.startedAtMs < graceMs * spacingPart) return kept;
@@ -65,7 +67,9 @@ export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: nu
   return { maturing: [...kept.maturing, maturing], relied: kept.relied };
 }
 
-/** Notes this store's mark at comparisons that are half ripe. The same object: there were none. */
+/**
+ * Records this store's watermark in exchanges that ended at least half a grace period ago. Returns `kept` itself if none is due.
+ */
 export function withOwnMark(
   kept: PeerExchanges,
   ownMark: number,
@@ -81,20 +85,20 @@ export function withOwnMark(
   return { maturing, relied: kept.relied };
 }
 
-/** The newest comparison that is ripe, or `undefined`. */
+/** Returns the newest mature exchange, if any. */
 export function matureExchange(
   kept: PeerExchanges,
   nowMs: number,
   graceMs: number,
 ): MaturingExchange | undefined {
-  // Half a grace since the mark was noted, too: where it was noted late, hints of the time in between are honest.
+  // Also wait half a grace period after recording the watermark. If it was recorded late, hints from that delay are still valid.
   return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,
   );
 }
 
-/** Relies on a ripe comparison, whose fence must be durable by then. */
+/** Starts relying on a mature exchange. Its fence must already be durable. */
 export function relyOn(
   kept: PeerExchanges,
   mature: MaturingExchange,
@@ -104,19 +108,19 @@ export function relyOn(
   const settled = kept.relied.findLastIndex((each) => isSettledBy(each, nowMs, graceMs));
   return {
     maturing: kept.maturing.filter((each) => each.startedAtMs > mature.startedAtMs),
-    // Before the newest that is settled there is nothing left to know.
+    // Exchanges before the newest settled one add no information.
     relied: [...kept.relied.slice(Math.max(0, settled)), { ...mature, reliedAtMs: nowMs }].slice(
       -exchangesKeptMax,
     ),
   };
 }
 
-/** Everything that arrived before it is collectable as far as this peer is concerned. */
+/** Returns the time before which a record must have arrived to be collectable with respect to this peer. */
 export function collectableBefore(kept: PeerExchanges): number | undefined {
   return kept.relied.at(-1)?.startedAtMs;
 }
 
-/** The newest relied on comparison that has settled: what arrived before it began may be deleted. */
+/** Returns the newest settled exchange. Records that arrived before it started are deletable. */
 export function settledExchange(
   kept: PeerExchanges,
   nowMs: number,
@@ -125,7 +129,7 @@ export function settledExchange(
   return kept.relied.findLast((each) => isSettledBy(each, nowMs, graceMs));
 }
 
-/** Whether the store that greets holds all that it held when a comparison with it ended. */
+/** Whether the store in a handshake still has everything that it had when the exchange ended. */
 export function stillHolds(
   ended: Pick<EndedExchange, 'process' | 'peerMark'>,
   store: HandshakeStore,
@@ -136,7 +140,7 @@ export function stillHolds(
   return store.formerReplicaId === process.replicaId && store.formerMark >= peerMark;
 }
 
-/** What is left of the comparisons once the peer greets with `store`. The same object: all. */
+/** Discards the exchanges that a handshake from `store` invalidates. Returns `kept` itself if all remain valid. */
 export function stillValid(kept: PeerExchanges, store: HandshakeStore): PeerExchanges {
   const maturing = kept.maturing.filter((each) => stillHolds(each, store));
   return maturing.length === kept.maturing.length ? kept : { maturing, relied: kept.relied };

@@ -1,39 +1,38 @@
 /**
- * The fence between stores: which states of which stores may still be talked to. Before a tombstone is forgotten, its
- * replica notes the mark that every other home's store held at the comparison it relies on. A store that comes back in an
- * earlier state may hold what the tombstone had superseded, and must not be listened to: it is outdated, and comes back empty.
+ * Fences keep rolled-back stores out of the cluster. Before a replica removes a tombstone, it records the watermark that each other
+ * replica's store had in the exchange that it relies on. A store that returns in an earlier state may still hold the deleted value,
+ * so peers reject it and it must rejoin empty.
  *
- * Nobody honest is accused: a mark is told only once it is on stable storage, and no later state of the store has a smaller.
+ * There are no false positives: a store reports a watermark only once it's durable, and the watermark never decreases.
  */
 
 import type { NodeId } from '../identity.ts';
 import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
 
-/** What a store must at least hold. */
+/** The minimum watermark that a store must have. */
 export interface Fence {
-  /** The process that told the mark. */
+  /** The process that reported the watermark. */
   readonly process: StoreProcess;
   readonly mark: number;
 }
 
-/** A fence, and the node that has the store, or had it. */
+/** A fence, and the node that has or had the store. */
 export interface FencedStore extends Fence {
   readonly node: NodeId;
 }
 
-/** The stricter of two fences around one store. */
 export function stricterFence(one: Fence | undefined, other: Fence): Fence {
   return one === undefined || other.mark > one.mark ? other : one;
 }
 
 const completeMark = Number.MAX_SAFE_INTEGER;
 
-/** Around a store that its node has no more: collection has relied on the one that followed it, so no state of it is late enough. */
+/** Returns a fence that rejects every state of a store. It's used once collection relies on the node's replacement store. */
 export function completeFence(replicaId: number): Fence {
   return { process: { replicaId, generation: 0, openedAtMark: 0 }, mark: completeMark };
 }
 
-/** The strictest of these fences that lets any state of its store pass. */
+/** Returns the strictest of the fences, ignoring those that reject every state. */
 export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | undefined {
   let newest: Fence | undefined;
   for (const fence of fences) {
@@ -43,10 +42,9 @@ export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | un
 }
 
 /**
- * Whether a store that greets is an earlier state than collection has relied on. `fenceOf`: by replica id. `ofNode`: the newest
- * that was relied on of any store of the node that greets. A disk that the node had before may be put back even after its
- * place was taken, under an id of which nothing was relied on; but a node's marks follow its wall clock, from store to store, so
- * its mark is the smaller. A store without a mark is new, and empty.
+ * Whether the store in a handshake is older than the state that collection has relied on. `ofNode` is the newest fence for any of
+ * that node's stores. It catches an old disk that is reinstalled after being replaced, and whose replica ID has no fence. A node's
+ * watermarks follow its wall clock across stores, so the old disk's is smaller. A store with no watermark is new and empty.
  */
 export function isOutdated(
   store: HandshakeStore,
@@ -60,7 +58,7 @@ export function isOutdated(
   }
   const own = fenceOf(store.replicaId);
   if (own !== undefined && !isSameProcess(own.process, store) && store.openedAtMark < own.mark) return true;
-  // Whose data it held before was judged when it was first relied on under its own id.
+  // If the current ID has a fence, the former ID was already checked when collection first relied on the store.
   if (store.formerReplicaId === 0 || own !== undefined) return false;
   const former = fenceOf(store.formerReplicaId);
   return former !== undefined && store.formerMark < former.mark;

@@ -1,18 +1,18 @@
 /**
- * When the record of a deleted key may be forgotten. Forgotten too early, an old value that some replica, message or hint
- * still has would be live again, because nothing is left that had superseded it (Dynamo section 4.7 leaves it open; riak_kv
- * and Cassandra trust clocks and operators). Expired values are the same thing: they read as deletions.
+ * Decides when a tombstone can be removed. If it's removed too early, an old value in some replica, message or hint comes back to
+ * life. Dynamo (section 4.7) leaves this problem open, and riak_kv and Cassandra rely on clocks and operators. Expired values read
+ * as deletions and follow the same rules.
  *
- * Four words, each implying the one before it, but for `aged`, which the clock alone decides:
- * - perishable: all versions are deletions or carry an expiry, and so does a value that merges by itself. Only such records are ever collected.
- * - aged: dead for longer than the grace by the hybrid clock. Says nothing about the other replicas.
- * - confirmed: compared with every other home since it arrived here, so that all hold it. Aged and confirmed, it is left out
- *   of listings: replicas that have collected it and those that have not do not repair each other.
- * - collectable: and a grace of running time has passed since (peer-exchanges.ts), so that no message or hint from before is
- *   still on its way, and the stores compared with are fenced. It is answered as absent.
- * - deletable: and a while longer, so that the other homes answer absent too before the first one deletes.
+ * A record goes through these states:
+ * - perishable: every version, and any CRDT state, is deleted or has an expiry. Only such records are collected.
+ * - aged: dead for longer than the grace period by the hybrid clock. This says nothing about other replicas.
+ * - confirmed: synced with every other replica since it arrived. Listings omit records that are aged and confirmed, so replicas
+ *   that have collected the record don't get it back from those that haven't.
+ * - collectable: a further grace period of running time has passed (peer-exchanges.ts), so no older message or hint is in flight,
+ *   and the other stores are fenced. Reads report the key as absent.
+ * - deletable: a little more time has passed, so all replicas report the key as absent before any of them removes it.
  *
- * Times: `...Micros` are the hybrid clock's, `...Ms` running time of this store (running-time.ts).
+ * Fields that end in `Micros` use the hybrid clock. Those that end in `Ms` use this store's running time (running-time.ts).
  */
 
 import { ByteReader } from '../binary.ts';
@@ -22,21 +22,20 @@ import type { VersionedRecord } from '../causality/record.ts';
 import { deathOfEncodedState, deathOfState } from '../crdt/typed-state.ts';
 import type { Bucket } from '../layout/bucket.ts';
 
-/** When a record died, and for how long it was to live. */
 export interface Death {
-  /** Since when all its versions read as deletions; perhaps in the future. 0: it has no version at all. */
+  /** The time from which all versions read as deleted. It may be in the future, and is 0 if there are no versions. */
   readonly deadSinceMicros: number;
-  /** The longest time to live among its versions. 0: only deletions. */
+  /** The longest TTL among the versions, or 0 if all are deletions. */
   readonly ttlMicros: number;
 }
 
-/** The death of a record, or `undefined` when a version of it lives for ever. */
+/** Returns when a record dies, or `undefined` if one of its versions never expires. */
 export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 'state'>): Death | undefined {
   let deadSinceMicros = 0;
   let ttlMicros = 0;
   for (const { value, writtenAt, expiresAt } of versions) {
     if (value !== undefined && expiresAt === undefined) return undefined;
-    // A deletion that carries an expiry is dead from the beginning.
+    // A deletion is dead from the time it was written, even if it has an expiry.
     const died = value === undefined ? writtenAt : (expiresAt as number);
     if (died > deadSinceMicros) deadSinceMicros = died;
     if (died - writtenAt > ttlMicros) ttlMicros = died - writtenAt;
@@ -45,7 +44,6 @@ export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 
   return state === undefined ? death : laterDeath(death, deathOfState(state));
 }
 
-/** `other`: `undefined` for what lives for ever. */
 function laterDeath(death: Death, other: Death | undefined): Death | undefined {
   if (other === undefined) return undefined;
   return {
@@ -55,14 +53,14 @@ function laterDeath(death: Death, other: Death | undefined): Death | undefined {
 }
 
 /**
- * `deathOf` of an encoded record (record-codec.ts) without decoding it: every read asks. The bytes must have passed
- * their checksum; what does not parse is not perishable, and whoever decodes it finds it damaged. Throws MalformedError.
+ * Computes `deathOf` without fully decoding the record (record-codec.ts), because every read calls it. The bytes must have passed
+ * their checksum. An unknown format counts as not perishable, and the decoder reports it as corrupt. Throws MalformedError.
  */
 export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
   if (format < 1 || format > newestFormat) return undefined;
-  // A clock with closed entries is needed to read on.
+  // A clock with compacted entries must be decoded in order to parse the versions.
   const clock = format % 2 === 0 ? readClosedClock(reader) : undefined;
   for (let left = clock === undefined ? reader.varint() : 0; left > 0; left--) {
     reader.skip(8);
@@ -94,7 +92,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   return format > formatsWithoutState ? laterDeath(death, deathOfEncodedState(reader)) : death;
 }
 
-/** As in record-codec.ts, where they may not change. */
+/** These constants match the frozen format in record-codec.ts. */
 const formatsWithoutState = 2;
 const newestFormat = 4;
 const flagDeletion = 1;
@@ -102,15 +100,15 @@ const flagRequestId = 2;
 const flagExpiry = 4;
 const requestIdLength = 16;
 
-/** What an index entry and the comparisons say of one tombstone. */
+/** A tombstone's arrival time from the index, and the cutoffs from the exchange log. */
 export interface TombstoneTimes {
-  /** Since when the record is here as it is. `undefined`: not known, and then it is as if it had just come. */
+  /** When this exact record arrived. If unknown, the record is treated as having just arrived. */
   readonly arrivedAtMs: number | undefined;
-  /** Begun after it: all that was here then has since reached every other home. `undefined`: some home was never compared with. */
+  /** Records that arrived before this time are on every other replica. `undefined` if some replica has never synced. */
   readonly confirmedBeforeMs: number | undefined;
-  /** And a grace has passed since, and the fence stands. */
+  /** Like `confirmedBeforeMs`, but a grace period has passed and the fences are durable. */
   readonly collectableBeforeMs: number | undefined;
-  /** And a while longer. */
+  /** Like `collectableBeforeMs`, but the settling delay has also passed. */
   readonly deletableBeforeMs: number | undefined;
 }
 
@@ -118,36 +116,36 @@ export interface TombstoneRules {
   readonly graceMs: number;
   /** The hybrid clock. */
   readonly nowMicros: number;
-  /** Running time of this store. */
+  /** This store's running time. */
   readonly nowMs: number;
 }
 
 const microsPerMs = 1_000;
 
-/** Dead for longer than the grace, by the clock. */
+/** Whether the record has been dead for longer than the grace period, by the hybrid clock. */
 export function isAged({ deadSinceMicros }: Death, { graceMs, nowMicros }: TombstoneRules): boolean {
   return nowMicros - deadSinceMicros > graceMs * microsPerMs;
 }
 
-/** Aged, and every other home holds it, or has collected it: no replica has to be sent it. */
+/** Whether the record is aged and every other replica has it or has collected it, so that it never needs to be sent. */
 export function isSettled(death: Death, times: TombstoneTimes, rules: TombstoneRules): boolean {
   return isAged(death, rules) && isBefore(times.arrivedAtMs, times.confirmedBeforeMs);
 }
 
-/** Nothing older than it is anywhere, nor can come: it may be answered as absent. */
+/** Whether reads may report the key as absent, because no older version exists or can still arrive. */
 export function isCollectable(death: Death, times: TombstoneTimes, rules: TombstoneRules): boolean {
   return hasPassed(death, times, times.collectableBeforeMs, rules);
 }
 
-/** The other homes have had time to find it collectable: it may be deleted. */
+/** Whether the record may be removed, because the other replicas have had time to find it collectable. */
 export function isDeletable(death: Death, times: TombstoneTimes, rules: TombstoneRules): boolean {
   return hasPassed(death, times, times.deletableBeforeMs, rules);
 }
 
 /**
- * Whether no deletion that beats a version of the record can have been collected where nothing that was collected died after
- * `diedMicros`: all versions are newer. Where the last write wins, that is all there is to it. Elsewhere a clock that was far ahead may
- * have made an old version look new, so all have to be of makers whose deleted writes are never forgotten, too.
+ * Whether the record is provably not superseded by a collected tombstone, given that none died after `diedMicros`. Under
+ * last-write-wins, it's enough that all versions are newer. Otherwise a fast clock could make an old version look new, so every
+ * version must also come from a coordinating replica whose tombstones are never collected.
  */
 export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,
@@ -160,7 +158,7 @@ export function outlivesCollected(
       writtenAt > diedMicros && (conflictPolicy === 'last-write-wins' || isNeverCollected(dot)),
   );
   if (state === undefined) return areNewer;
-  // Of its parts nobody knows the time. But all are newer than the first change of the key.
+  // The parts of a CRDT have no timestamps, but all of them are newer than the key's first update.
   const { isFirst, setAt } = state.expiry;
   return areNewer && isFirst && setAt > diedMicros && clock.every(isNeverCollected);
 }
@@ -172,12 +170,12 @@ function hasPassed(
   rules: TombstoneRules,
 ): boolean {
   if (!isAged(death, rules) || !isBefore(times.arrivedAtMs, beforeMs)) return false;
-  // The clock says that it has expired; a clock may be wrong by years. This store's own running time must say so as well.
+  // The wall clock may be wrong by years, so this store's running time must also show that the record has expired.
   const livedMs = rules.nowMs - (times.arrivedAtMs as number);
   return livedMs >= death.ttlMicros / microsPerMs + rules.graceMs;
 }
 
-/** Strictly: what arrived in the same moment may have come after the first hash was read. */
+/** The comparison is strict, because a record from the same millisecond may have arrived after the first hash was read. */
 function isBefore(arrivedAtMs: number | undefined, beforeMs: number | undefined): boolean {
   return arrivedAtMs !== undefined && beforeMs !== undefined && arrivedAtMs < beforeMs;
 }

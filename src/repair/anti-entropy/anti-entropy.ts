@@ -1,10 +1,10 @@
 /**
- * Anti-entropy: compares this node's records regularly with those of every peer that shares partitions with it, and repairs what
- * differs (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", 1987; Dynamo, section 4.7). It catches what
- * hints and read repair miss, because nobody has to have noticed the difference.
+ * Anti-entropy regularly compares this node's records with each peer that shares partitions with it, and repairs the differences
+ * (Demers et al., "Epidemic Algorithms for Replicated Database Maintenance", 1987; Dynamo, section 4.7). It catches whatever hints
+ * and read repair miss.
  *
- * This file decides when to compare: each peer about every `intervalMs`, soon after it comes back, one comparison at a time, and
- * first the peer that has waited longest, so that none is forgotten. exchange-run.ts carries a comparison out.
+ * This file schedules the exchanges, and exchange-run.ts runs them. Each peer is due about every `intervalMs`, and soon after it
+ * comes back up. Exchanges run one at a time, most overdue peer first, so that no peer starves.
  */
 
 import { type NodeId, nodeId } from '../../core/identity.ts';
@@ -31,18 +31,16 @@ import {
   runExchange,
 } from './exchange-run.ts';
 
-/** A comparison that ended well: whatever both nodes held of the shared partitions when it began, both now hold durably. */
+/** A successful exchange. Both nodes durably hold everything that either had in the shared partitions when it started. */
 export interface EndedExchange {
   readonly peer: NodeId;
   readonly replication: OwnerClass;
-  /** Running time of this node's store, in milliseconds. Everything that had arrived by then has been compared. */
+  /** The start, in this store's running time. The exchange covered every record that had arrived by then. */
   readonly startedAtMs: number;
-  /**
-   * The process that answered from the first question to the last, and the mark that its store had on stable storage at the end.
-   */
+  /** The peer process that served the whole exchange, and its durable watermark at the end. */
   readonly process: StoreProcess;
   readonly peerMark: number;
-  /** The number of the cluster map that both nodes had from beginning to end, and that this node still has. */
+  /** The map version that both nodes used throughout, and that this node still uses. */
   readonly mapNumber: number;
   /** See `ExchangePeer.place`. */
   readonly place: PeerPlace | undefined;
@@ -75,29 +73,25 @@ export interface AntiEntropyOptions {
   readonly intervalMs: number;
 }
 
-/** All comparisons of this node since it started. Read-only. */
+/** Totals since the node started. Callers must not modify them. */
 export interface AntiEntropyCounters {
-  /** Comparisons after which both sides were equal. */
+  /** The number of exchanges that ended with both sides in sync. */
   exchangesEqual: number;
   keysCompared: number;
   keysRepaired: number;
 }
 
-/** When a peer was last compared with. */
+/** The anti-entropy status of one peer. */
 export interface PeerRound {
   readonly peer: NodeId;
-  /** Monotonic milliseconds when everything that is shared was last found or made equal. `undefined`: not since the start. */
+  /** The monotonic time when all shared data was last in sync, or `undefined` if that hasn't happened since startup. */
   readonly equalAtMs: number | undefined;
-  /**
-   * Monotonic milliseconds since when the peer has been waiting for its next comparison. `undefined`: the schedule leaves it out
-   * now.
-   */
+  /** The monotonic time since which the peer has waited for its next exchange, or `undefined` if the schedule is skipping it. */
   readonly waitsSinceMs: number | undefined;
-  /** Of the last comparison, however it ended. */
   readonly lastOutcome: ExchangeOutcome['kind'] | undefined;
 }
 
-/** A comparison that somebody asks for, in addition to the schedule. */
+/** An exchange that is requested outside the schedule. */
 export interface WantedExchange extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal'> {
   readonly replication: OwnerClass;
   /** Defaults to the throttle of scheduled exchanges. */
@@ -112,14 +106,14 @@ interface Peer {
   lastOutcome: ExchangeOutcome['kind'] | undefined;
 }
 
-/** How often to look for a peer that is due: a fraction of the interval, which is neither a busy loop nor a long wait. */
+/** Bounds for the interval at which the scheduler polls for a peer that is due. */
 const lookMsMin = 10;
 const lookMsMax = 500;
-/** On average, a node begins comparisons no more often than this, however many peers it has. */
+/** The minimum average time between exchanges, regardless of the number of peers. */
 const exchangeMsMin = 20;
-/** A peer that could not be compared with is due again after this part of the interval. */
+/** The retry delay after a failed exchange, as a fraction of the interval. */
 const retryPart = 0.25;
-/** If there is a reason to compare soon, the peer is due within this part of the interval. */
+/** The maximum delay of an expedited exchange, as a fraction of the interval. */
 const soonPart = 0.1;
 
 export class AntiEntropy implements BackgroundService {
@@ -127,12 +121,12 @@ export class AntiEntropy implements BackgroundService {
   readonly #deps: AntiEntropyDependencies;
   readonly #options: AntiEntropyOptions;
   #peers: readonly Peer[] = [];
-  /** Monotonic milliseconds of the last change of the members. */
+  /** The monotonic time of the last cluster map change. */
   #mapSinceMs = 0;
   #isStarted = false;
   readonly #tasks: TaskGroup;
   readonly #turn = new Semaphore(1);
-  /** The number of exchanges that are running or waiting for their turn. */
+  /** The number of running and queued exchanges. */
   #underWay = 0;
 
   constructor(dependencies: AntiEntropyDependencies, options: AntiEntropyOptions) {
@@ -146,7 +140,7 @@ export class AntiEntropy implements BackgroundService {
     });
   }
 
-  /** Takes over the members. A comparison that is running ends by itself. */
+  /** Updates the peer list. A running exchange notices the new map and ends on its own. */
   #layoutChanged(): void {
     this.#mapSinceMs = this.#deps.env.clock.monotonicMs();
     const before = new Map(this.#peers.map((peer) => [peer.node, peer]));
@@ -156,10 +150,7 @@ export class AntiEntropy implements BackgroundService {
     );
   }
 
-  /**
-   * Begins to compare, at a random moment of the first interval for each peer, so that nodes that start together do not stay in
-   * step.
-   */
+  /** Schedules each peer at a random point in the first interval, so that nodes that start together don't run in lockstep. */
   start(): void {
     if (!this.#options.enabled) return;
     this.#isStarted = true;
@@ -168,35 +159,32 @@ export class AntiEntropy implements BackgroundService {
     this.#tasks.every(lookMs, () => this.#look());
   }
 
-  /**
-   * Begins nothing more. Resolves when the running comparison has ended, which happens at its next step. Then the store may be
-   * closed.
-   */
+  /** Resolves once the running exchange has stopped at its next step. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
-    // Requested exchanges run outside the task group, and this turn comes after theirs.
+    // Requested exchanges run outside the task group, so wait for them by queuing behind them.
     await this.#turn.run(async () => undefined);
   }
 
-  /** Brings the comparison with a peer forward: for example, it has come back, and missed what was written meanwhile. */
+  /** Expedites the next exchange with a peer, for example because it was down and missed writes. */
   compareSoon(node: NodeId): void {
     const peer = this.#peers.find((each) => each.node === node);
-    // A little later, and not for all peers at the same moment. Hints come first, because they know which keys are affected.
+    // A random delay spreads out the exchanges and lets hint replay, which already knows the affected keys, go first.
     const dueMs = this.#randomlyMs(soonPart);
     if (peer !== undefined && dueMs < peer.dueMs) peer.dueMs = dueMs;
   }
 
-  /** Compares at the next turn, whatever the schedule says. Rejects with EngineError. `counts` is updated meanwhile. */
+  /** Queues an exchange regardless of the schedule, and updates `counts` as it runs. Rejects with EngineError. */
   compare(wanted: WantedExchange, counts: ExchangeCounts = noCounts()): Promise<ExchangeOutcome> {
     return this.#inTurn(() => this.#compare(wanted, counts));
   }
 
-  /** Compares a few keys now, even during another comparison. Rejects with EngineError. */
+  /** Syncs a few keys immediately, even during another exchange. Rejects with EngineError. */
   compareKeys(peer: NodeId, replication: OwnerClass, keys: readonly Uint8Array[]): Promise<ExchangeOutcome> {
     return this.#compare({ peer, replication, keys, throttle: unthrottled }, noCounts());
   }
 
-  /** All pairs of peer and replication with something to compare. Together they are a full comparison. */
+  /** Returns every pair of peer and replication factor that has shared partitions. A full repair covers all of them. */
   pairs(): readonly {
     readonly peer: NodeId;
     readonly replication: OwnerClass;
@@ -212,7 +200,6 @@ export class AntiEntropy implements BackgroundService {
     );
   }
 
-  /** When each peer was compared with last. */
   rounds(): readonly PeerRound[] {
     return this.#peers.map(({ node, equalAtMs, lastOutcome }) => ({
       peer: node,
@@ -228,7 +215,7 @@ export class AntiEntropy implements BackgroundService {
   }
 
   async #look(): Promise<void> {
-    // Comparisons that somebody has asked for go first.
+    // Requested exchanges take priority.
     if (this.#underWay > 0) return;
     const nowMs = this.#deps.env.clock.monotonicMs();
     let next: Peer | undefined;
@@ -241,12 +228,12 @@ export class AntiEntropy implements BackgroundService {
     await this.#inTurn(() => this.#round(peer));
   }
 
-  /** Compares all that is shared with a peer, one replication after the other. */
+  /** Syncs all data shared with a peer, one replication factor at a time. */
   async #round(peer: Peer): Promise<void> {
     const { env, layout, trees, tombstones, closing } = this.#deps;
     const beganAtMs = tombstones.exchangeStart();
     let store: ToldStore | undefined;
-    // The peer is due again even if this ends with an error, but the others have their turn first.
+    // Reschedule first, so that the peer is retried after the other peers if this round throws.
     peer.dueMs = this.#laterMs(retryPart);
     let worst: ExchangeOutcome['kind'] | undefined;
     for (const replication of layout.classNumbers) {
@@ -281,7 +268,7 @@ export class AntiEntropy implements BackgroundService {
     onEqual(ended, running.now() - startedAtMs);
   }
 
-  /** For a peer with which nothing is shared. It may still keep hints for this node. */
+  /** Fetches the store state of a peer that shares no partitions with this node. The peer may still hold hints for it. */
   async #storeOf(peer: NodeId): Promise<ToldStore | undefined> {
     const { layout, throttle } = this.#deps;
     const [ownerClass] = layout.classNumbers;
@@ -330,16 +317,16 @@ export class AntiEntropy implements BackgroundService {
     }
     if (keysRepaired > 0) {
       log.info(fields, `repaired ${keysRepaired} keys with ${peer}: ${bytesExchanged} bytes exchanged`);
-    } else log.debug(fields, `compared with ${peer}: ${outcome.kind}, ${keysCompared} keys looked at`);
+    } else log.debug(fields, `anti-entropy with ${peer}: ${outcome.kind}, ${keysCompared} keys compared`);
     if (keysLeft > 0) {
       log.warn(
         fields,
-        `${keysLeft} of ${keysDiffering} keys that differ from ${peer} wait for another repair`,
+        `${keysLeft} of ${keysDiffering} keys that differ from ${peer} could not be repaired yet`,
       );
     }
   }
 
-  /** A random time within a part of the interval from now. */
+  /** Returns a random time within the given fraction of the interval from now. */
   #randomlyMs(part: number): number {
     const { env } = this.#deps;
     return env.clock.monotonicMs() + env.random.fraction() * part * this.#options.intervalMs;
@@ -348,13 +335,13 @@ export class AntiEntropy implements BackgroundService {
   #laterMs(part: number): number {
     const { env } = this.#deps;
     const jitter = 0.75 + env.random.fraction() / 2;
-    // Longer with many peers. With a thousand peers a hundred would be due every second, and every comparison costs the other
-    // side an fsync.
+    // Stretch the interval in large clusters. Otherwise 100 of 1,000 peers would be due every second, and each exchange costs the
+    // peer an fsync.
     const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * exchangeMsMin);
     return env.clock.monotonicMs() + part * jitter * intervalMs;
   }
 
-  /** Runs one piece of work at a time, in the order of the calls. */
+  /** Runs work one call at a time, in order. */
   async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     this.#underWay++;
     try {

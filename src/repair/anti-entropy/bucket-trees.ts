@@ -1,19 +1,18 @@
 /**
- * Finds the tree to which a record belongs. Buckets with the same owner class have the same homes, so they share a tree. The
- * trees of a partition are numbered by their owner class, ascending.
+ * Maps records to Merkle trees. Buckets with the same owner class have the same replicas, so they share a tree. A partition's trees
+ * are numbered in ascending order of owner class.
  */
 
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 
-/** The trees that a set of buckets needs. */
 export class BucketTrees {
-  /** The owner classes of the buckets, ascending: one tree each. */
+  /** The owner class of each tree. */
   readonly ownerClasses: readonly OwnerClass[];
-  /** Eight bytes that change when a record might belong to another tree. Stored trees with other rules are not used. */
+  /** An 8-byte digest that changes whenever a record might move to another tree. Stored trees with another digest are ignored. */
   readonly rules: Uint8Array;
-  /** The class of each bucket at the time when these trees were made. */
+  /** A snapshot of each bucket's owner class. */
   readonly #classOf: ReadonlyMap<string, OwnerClass>;
   readonly #treeOf: ReadonlyMap<number, number>;
 
@@ -29,18 +28,18 @@ export class BucketTrees {
     view.setUint32(4, low);
   }
 
-  /** The tree of an owner class; `undefined` if no bucket has it. */
+  /** Returns the tree of an owner class, or `undefined` if no bucket uses the class. */
   ofClass(ownerClass: number): number | undefined {
     return this.#treeOf.get(ownerClass);
   }
 
-  /** The buckets whose records belong to different trees in the two, or to no tree in one of them. */
+  /** Returns the buckets that `others` maps to a different tree, or that only one of the two contains. */
   differingFrom(others: BucketTrees): readonly string[] {
     const names = new Set([...this.#classOf.keys(), ...others.#classOf.keys()]);
     return [...names].filter((name) => this.#classOf.get(name) !== others.#classOf.get(name));
   }
 
-  /** The tree of a record. `undefined`: its bucket no longer exists. */
+  /** Returns the tree of a record, or `undefined` if its bucket was deleted. */
   ofRecord(recordKey: Uint8Array): number | undefined {
     const ownerClass = this.#classOf.get(bucketNameOf(recordKey));
     return ownerClass === undefined ? undefined : this.#treeOf.get(ownerClass);

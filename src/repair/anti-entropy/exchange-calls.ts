@@ -1,7 +1,3 @@
-/**
- * What peers ask of this node in a comparison: hashes of its trees, lists of keys under leaves, and to make everything durable.
- */
-
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { leavesPerPartition, type TreeLevel } from '../../core/repair/merkle-tree.ts';
@@ -29,11 +25,11 @@ export interface ExchangeCallsDependencies {
   readonly logPlace: () => PeerPlace | undefined;
 }
 
-/** The most keys in one listing. */
+/** The maximum number of keys in a listing page. */
 const limitMax = 10_000;
 const nothing = new Uint8Array(0);
 
-/** The handlers of the calls that a comparison consists of. */
+/** Returns the handlers that serve a peer's exchange: reading tree hashes, listing keys, and the final flush. */
 export function exchangeCalls(
   dependencies: ExchangeCallsDependencies,
 ): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
@@ -42,7 +38,7 @@ export function exchangeCalls(
     readTree: ({ replication, level, parents, changing }, { node }) => {
       if (!trees.ready(replication) || storeRebuild.isCopying)
         return { $case: 'treeHashes', value: { ready: false, hashes: nothing } };
-      // Read before the trees are.
+      // The log position must be read before the trees.
       const place = level === 0 ? logPlace() : undefined;
       const hashes =
         level <= 3
@@ -55,7 +51,7 @@ export function exchangeCalls(
             )
           : undefined;
       if (hashes === undefined) {
-        return replicaError(ReplicaError_Kind.KIND_INVALID, `no such nodes at level ${level} of the tree`);
+        return replicaError(ReplicaError_Kind.KIND_INVALID, `invalid parents for tree level ${level}`);
       }
       const told = place && { log: place.log, logPosition: place.position };
       return { $case: 'treeHashes', value: { ready: true, hashes, ...told } };
@@ -65,7 +61,7 @@ export function exchangeCalls(
       const wrong = wrongListing(call, nodeId(node), trees);
       if (wrong !== undefined) return replicaError(ReplicaError_Kind.KIND_INVALID, wrong);
       const { replication, partition, leaves, after, limit } = call;
-      // Copied, because the bytes of a call are part of its frame, which may be used again while the disk is read.
+      // Copy `after`, because it points into a frame buffer that may be reused during the disk read.
       return trees
         .leafEntries(replication as OwnerClass, partition as PartitionId, leaves, after.slice(), limit)
         .then(
@@ -104,10 +100,10 @@ function wrongListing(
   caller: NodeId,
   trees: Pick<ReplicaTrees, 'sharedPartitions'>,
 ): string | undefined {
-  if (limit < 1 || limit > limitMax) return `a listing has 1 to ${limitMax} keys, and not ${limit}`;
+  if (limit < 1 || limit > limitMax) return `the listing limit must be from 1 to ${limitMax}, got ${limit}`;
   const ascending = leaves.every((leaf, index) => index === 0 || leaf > (leaves[index - 1] as number));
   if (leaves.length === 0 || !ascending || (leaves.at(-1) as number) >= leavesPerPartition) {
-    return `leaves are numbers below ${leavesPerPartition}, ascending`;
+    return `leaves must be ascending numbers below ${leavesPerPartition}`;
   }
   if (
     !trees

@@ -1,15 +1,14 @@
 /**
- * The log of comparisons that ended well, as collection of tombstones asks it: what has arrived here before which moment is
- * known to be at every other home, and what of that has been so for long enough. Kept through restarts, because what a
- * comparison told stays true as long as the peer's store is no earlier state of itself; `greeted` is told of every greeting
- * and forgets what is not. The rules are core/repair/peer-comparisons.ts and store-fence.ts.
+ * The log of successful exchanges. Tombstone collection uses it to learn which records are on every other replica, and for how
+ * long. The log survives restarts, because an exchange stays valid unless the peer's store is rolled back, which `greeted` checks
+ * on every handshake. The rules are in core/repair/peer-exchanges.ts and store-fence.ts.
  *
- * Whoever tells of a comparison vouches for four things:
- * - `startedAtMs` is `TombstonePolicy.exchangeStart()` of a moment before the first hash was read: what had arrived by then is
- *   not on its way to the disk any more, so that a listing shows it;
- * - every key that differed was made equal on both sides; one that is damaged on either was not, and then it has not ended well;
- * - one and the same process of the peer answered from the first question to the end;
- * - the peer brought all it held to stable storage before it stored, and told, `peerMark`.
+ * A caller that reports an exchange guarantees that:
+ * - `startedAtMs` came from `TombstonePolicy.exchangeStart()` before the first hash was read, so every earlier record was on disk
+ *   and visible to listings.
+ * - Every differing key is in sync on both sides. A corrupt record on either side means that the exchange didn't succeed.
+ * - A single peer process served all the requests.
+ * - The peer flushed all its data before it stored and reported `peerMark`.
  */
 
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
@@ -48,37 +47,36 @@ export interface ExchangeLogDependencies {
   readonly runningMs: () => number;
   readonly identity: Pick<IdentityStore, 'storedMark'>;
   readonly layout: Pick<ClusterLayout, 'map' | 'others'>;
-  /** Called with background errors of the store. The store's own listeners stop the node. */
+  /** Receives background storage errors. The store's own listeners stop the node. */
   readonly onError: (error: unknown) => void;
 }
 
-/** The most ids that are remembered of one node. Beyond that, what the node holds counts as unknown. */
+/** The maximum number of replica IDs remembered per node. Any further stores count as unknown. */
 const storesMax = 1_024;
 
 interface Peer {
   readonly node: NodeId;
   readonly ownerClass: OwnerClass;
   kept: PeerExchanges;
-  /** The last comparison that ended well, of all replications. */
+  /** The last successful exchange, even if `kept` doesn't retain it. */
   latest: EndedExchange | undefined;
 }
 
 /**
- * What is known of all other homes of a partition together. `undefined`: nothing is known about one of them. Infinity: there are
- * no others.
+ * The cutoffs across a partition's other replicas: `undefined` if any has no such exchange, and infinite if there are no others.
  */
 export interface ReplicasCompared {
-  /** Everything that arrived before this time is at every other home. */
+  /** Records that arrived before this time are on every other replica. */
   readonly confirmedBeforeMs: number | undefined;
-  /** The same, and it has been there for a grace, and the fences stand. */
+  /** Like `confirmedBeforeMs`, but a grace period has passed and the fences are durable. */
   readonly collectableBeforeMs: number | undefined;
-  /** The same, and the others have had time to find that out. */
+  /** Like `collectableBeforeMs`, but the other replicas have had time to reach the same state. */
   readonly deletableBeforeMs: number | undefined;
-  /** Before anything is deleted on this basis, hints from before this mark of this node's store must be refused. */
+  /** This store must start rejecting hints from before this watermark before it deletes anything based on these cutoffs. */
   readonly collectedMark: number;
 }
 
-/** Opens the log. Rejects with EngineError. */
+/** Rejects with EngineError. */
 export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
   // Earlier exchanges covered neither a bucket that has since been recreated nor a node that has since become a replica.
   await deps.store.keepUnder(rulesOf(deps.layout.map));
@@ -95,16 +93,13 @@ export class ExchangeLog {
   readonly counters: { reliedOn: number } = { reliedOn: 0 };
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
-  /** The stores (`storeOf`) of other nodes that have greeted since this process started. */
+  /** The stores (`storeOf`) that each peer has presented in a handshake since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
-  /**
-   * All ids under which each node has ever come, the newest last. When a later store is relied on, the earlier ones are fenced
-   * completely.
-   */
+  /** Every replica ID that each node has used, newest last. Relying on a later store fences off the earlier ones completely. */
   readonly #everStores: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
   readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
-  /** Counts the changes of the cluster map. */
+  /** Counts the changes of replica placement. */
   #layouts = 0;
   #advancing: Promise<void> | undefined;
 
@@ -121,7 +116,7 @@ export class ExchangeLog {
     }
   }
 
-  /** The greatest running time that anything stored here mentions. The store's own running time cannot be earlier. */
+  /** The latest running time in the log, which is a lower bound for the store's running time. */
   get latestMs(): number {
     let latestMs = 0;
     for (const { kept } of this.#all()) {
@@ -132,8 +127,8 @@ export class ExchangeLog {
   }
 
   /**
-   * The marks that stores of peers are known to have held. They show whether a store was put back to an earlier state, and are
-   * noted in hints.
+   * Yields the watermarks that peers' stores are known to have reached. They are used to detect rollbacks and are recorded in
+   * hints.
    */
   *knownMarks(): Iterable<{
     readonly nodeId: NodeId;
@@ -149,9 +144,9 @@ export class ExchangeLog {
     }
   }
 
-  /** A comparison with a peer over everything that is shared under this replication has just ended well. */
+  /** Records a successful exchange that covered all shared partitions of this owner class. */
   told(node: NodeId, ownerClass: OwnerClass, exchange: Omit<EndedExchange, 'endedAtMs'>): void {
-    // The present time, and not the time of the last answer, because what counts is a lower bound of its age.
+    // Use the current time instead of the last response's, so that the exchange's age is never overestimated.
     const ended = { ...exchange, endedAtMs: this.#deps.runningMs() };
     const peer = this.#peer(ownerClass, node);
     this.#isStoreOf(node, ended.process.replicaId);
@@ -159,10 +154,7 @@ export class ExchangeLog {
     this.#keep(peer, withEnded(peer.kept, ended, this.#graceMs));
   }
 
-  /**
-   * Forgets all comparisons, because keys have other owners now. Fences stay, and so does what is known of stores, except those
-   * of nodes that are no longer members.
-   */
+  /** Discards all exchanges after keys have moved to other replicas. Keeps the fences and the known stores of current members. */
   ownersChanged(): void {
     const { store, layout, onError } = this.#deps;
     this.#layouts++;
@@ -175,23 +167,20 @@ export class ExchangeLog {
     for (const node of this.#stores.keys()) if (!members.has(node)) this.#stores.delete(node);
   }
 
-  /**
-   * A peer greets, or answers a greeting, with this store. Returns why nodes must not talk to it, or `undefined`. Also forgets
-   * the comparisons that do not apply to this store.
-   */
+  /** Checks the store in a peer's handshake. Returns the reason to reject it, or discards the exchanges that it invalidates. */
   greeted(node: NodeId, store: HandshakeStore): string | undefined {
-    // For a store that has come before, the facts are known exactly. It must not be accused by a mark, which follows a wall clock.
+    // A known store is checked against its own fence. The node's fence follows a wall clock and could reject it wrongly.
     const isKnown = this.#everStores.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
       return (
-        `the data of ${node} are older than deletions that this node has since forgotten: listened to, it would bring ` +
+        `the data on ${node} is older than deletions that this node has garbage-collected, so accepting it would bring ` +
         'deleted values back'
       );
     }
     const stores = this.#stores.get(node) ?? new Set();
     for (const id of [store.replicaId, store.formerReplicaId]) {
-      // The hints that a store made under its former id came with its directory.
+      // The data directory still holds the hints that the store wrote under its former ID.
       if (id !== 0 && stores.size < storesMax) this.#stores.set(node, stores.add(storeOf(id)));
     }
     this.#isStoreOf(node, store.replicaId);
@@ -204,7 +193,7 @@ export class ExchangeLog {
     return undefined;
   }
 
-  /** The fences around the stores of all other members. */
+  /** Returns the fences for the stores of all other members. */
   fences(): readonly FencedStore[] {
     return this.#deps.layout.others.flatMap(({ id: node }) =>
       (this.#everStores.get(node) ?? []).flatMap((id) => {
@@ -214,15 +203,14 @@ export class ExchangeLog {
     );
   }
 
-  /** Refuses the stores that another node refuses. Resolves when that would survive a crash. Rejects with EngineError. */
+  /** Adopts another node's fences, and resolves once they are durable. Rejects with EngineError. */
   async takeFences(told: readonly FencedStore[]): Promise<void> {
     const stored: Promise<void>[] = [];
     for (const { id: node } of this.#deps.layout.others) {
       const fences = told.filter((fence) => fence.node === node);
       const before = this.#everStores.get(node) ?? [];
       const ever = [...before];
-      // If the order is not known, stores that came to this node itself count as the later ones, and those before them are fenced
-      // completely.
+      // If the order is unknown, treat the stores that this node has seen itself as newer. Older stores get fenced off completely.
       let place = 0;
       for (const { process, mark } of fences) {
         const { replicaId } = process;
@@ -237,7 +225,7 @@ export class ExchangeLog {
     await Promise.all(stored);
   }
 
-  /** What is known of these other homes together. */
+  /** Returns the combined cutoffs for the given replicas. */
   of(ownerClass: OwnerClass, otherReplicas: readonly NodeId[]): ReplicasCompared {
     const nowMs = this.#deps.runningMs();
     let confirmedBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
@@ -256,14 +244,14 @@ export class ExchangeLog {
     return { confirmedBeforeMs, collectableBeforeMs, deletableBeforeMs, collectedMark };
   }
 
-  /** The replica id under which the node came last. `undefined`: not known. */
+  /** Returns the replica ID that the node used most recently, if known. */
   lastStoreOf(node: NodeId): number | undefined {
     return this.#everStores.get(node)?.at(-1);
   }
 
   /**
-   * Whether the store of this replica may belong to a member that is none of these homes. Such a store makes its own dots for
-   * writes at ANY. It may keep a write that nobody else has seen, while clients have already passed its context on (ADR 14).
+   * Whether the store may belong to a member outside `otherReplicas`. Such a store assigns its own dots to writes at ANY. It may
+   * hold a write that no other node has seen, but whose context clients have already used (ADR 14).
    */
   mayBeElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     let isReplica = false;
@@ -272,17 +260,14 @@ export class ExchangeLog {
       if (!otherReplicas.includes(node)) return true;
       isReplica = true;
     }
-    // The store of an id that nobody uses any more is gone, with its hints. But some node may not have greeted yet.
+    // A store that no member uses is gone, along with its hints. That is certain only after a handshake with every member.
     return (
       !isReplica &&
       this.#deps.layout.others.some(({ id }) => !otherReplicas.includes(id) && !this.#stores.has(id))
     );
   }
 
-  /**
-   * Whether the store of this replica certainly belongs to a member that is none of these homes and that has greeted since this
-   * process started.
-   */
+  /** Whether a handshake since startup has shown that the store belongs to a member outside `otherReplicas`. */
   isElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     for (const [node, stores] of this.#stores) {
       if (stores.has(storeOf(replicaId))) return !otherReplicas.includes(node);
@@ -290,10 +275,7 @@ export class ExchangeLog {
     return false;
   }
 
-  /**
-   * Begins to rely on comparisons that are old enough, after their fences stand. Never rejects: a store that fails tells its own
-   * listeners.
-   */
+  /** Stores the fences of mature exchanges, then starts relying on them. Never rejects: storage errors go to `onError`. */
   advance(): Promise<void> {
     this.#advancing ??= this.#advanceAll()
       .catch(this.#deps.onError)
@@ -311,7 +293,7 @@ export class ExchangeLog {
       const mature = matureExchange(peer.kept, runningMs(), this.#graceMs);
       if (mature === undefined) continue;
       const { replicaId } = mature.process;
-      // The fences stand before anything is awaited. A store that they refuse cannot make the comparison untrue meanwhile.
+      // Raise the fences before any await, so that a rolled-back store can't invalidate the exchange in between.
       const raised = [this.#raiseFence(replicaId, { process: mature.process, mark: mature.peerMark })];
       for (const gone of this.#storesBefore(peer.node, replicaId)) {
         raised.push(this.#raiseFence(gone, completeFence(gone)));
@@ -324,14 +306,14 @@ export class ExchangeLog {
         { sync: true },
       );
       if (this.#layouts !== underWhich) return;
-      // Other comparisons may have ended meanwhile.
+      // More exchanges may have ended during the awaits.
       const late = peer.kept.maturing.filter((each) => each.startedAtMs > mature.startedAtMs);
       peer.kept = { maturing: late, relied: relied.relied };
       this.counters.reliedOn++;
     }
   }
 
-  /** Resolves when the fence is on stable storage, if it is stricter than the present one. */
+  /** Durably stores the fence if it's stricter than the current one. */
   async #raiseFence(replicaId: number, raised: Fence): Promise<void> {
     const before = this.#fences.get(replicaId);
     const fence = stricterFence(before, raised);
@@ -340,13 +322,13 @@ export class ExchangeLog {
     await this.#deps.store.putFence(replicaId, fence);
   }
 
-  /** The stores that the node had before this one. A later store holds what this one held, or it could not be relied on. */
+  /** Returns the node's earlier stores. A store is relied on only once it holds everything that its predecessors held. */
   #storesBefore(node: NodeId, replicaId: number): readonly number[] {
     const ever = this.#everStores.get(node) ?? [];
     return ever.slice(0, Math.max(0, ever.lastIndexOf(replicaId)));
   }
 
-  /** Notes that the node has come with this store, or has come back with it. */
+  /** Records the store as the node's most recent one. */
   #isStoreOf(node: NodeId, replicaId: number): void {
     const ever = this.#everStores.get(node) ?? [];
     if (ever.at(-1) === replicaId) return;
@@ -364,9 +346,9 @@ export class ExchangeLog {
       .catch(this.#deps.onError);
   }
 
-  /** The newest fence of any store of the node. */
+  /** Returns the newest fence for any of the node's stores. */
   #fenceOf(node: NodeId): Fence | undefined {
-    // The stores that came before it are fenced completely.
+    // Earlier stores are fenced off completely.
     return newestOpenFence((this.#everStores.get(node) ?? []).map((id) => this.#fences.get(id)));
   }
 

@@ -1,6 +1,6 @@
 /**
- * The other side of a comparison: its calls over the background link, what their results mean, and what they cost. The bytes of
- * each call are charged to the throttle before the next call, so the rate is kept whatever the calls turn out to be.
+ * The client for the peer's side of an exchange, over the background link. Each call's bytes are charged to the throttle before the
+ * next call, so the rate limit holds for any mix of calls.
  */
 
 import type { PartitionId } from '../../core/identity.ts';
@@ -32,12 +32,12 @@ import type { ComparedScope } from './held-partitions.ts';
 
 export type ExchangeLink = Pick<PeerLink, 'peer' | 'call'>;
 
-/** A call that brought no answer. */
+/** A failed call. */
 export interface Unanswered {
   readonly kind: 'failed';
   /**
-   * `away`: no connection, or no answer in time. `refused`: the peer does not do this. `disk`: its disk failed. `other-map`: this
-   * node or the peer has another cluster map than at the beginning of the comparison.
+   * `away`: no connection, or a timeout. `refused`: the peer rejected the request. `disk`: the peer's disk failed. `other-map`:
+   * either node's cluster map differs from the one that the exchange started with.
    */
   readonly why: 'away' | 'refused' | 'disk' | 'malformed' | 'other-map';
   readonly message: string;
@@ -48,16 +48,15 @@ type Corrupt = { readonly kind: 'damaged' };
 type Reply<Name extends CallName> = { readonly kind: 'reply'; readonly value: ReplyTo<Name> };
 type ErrorReply = { readonly kind: 'error'; readonly error: ReplicaError };
 
-/** A position in the log of changes that the peer keeps while somebody watches: see `TreeHashes`. */
+/** A position in the change log that the peer keeps while it has watchers. See `TreeHashes`. */
 export interface PeerPlace {
   readonly log: number;
   readonly position: number;
 }
 
-/** What a comparison has cost so far. */
 export interface ExchangeTraffic {
   calls: number;
-  /** An upper bound that is too high by a few bytes for each call. */
+  /** Overestimates by a few bytes per call. */
   bytesExchanged: number;
 }
 
@@ -73,14 +72,14 @@ interface ExchangePeerDependencies {
 }
 
 const callTimeoutMs = 10_000;
-/** Bringing everything to stable storage may take long on a busy disk. */
+/** The final flush can be slow on a busy disk. */
 const endTimeoutMs = 60_000;
-/** How often a busy peer is asked again. After that it is left for the next round. */
+/** The maximum number of attempts per call to a busy peer. After that, the peer waits for the next round. */
 const attemptsMax = 5;
 const busyPauseMs = 100;
 
 export class ExchangePeer {
-  /** The number of the cluster map at the beginning. Answers that arrive under another map count as unanswered. */
+  /** The map version at the start of the exchange. Responses that arrive under another map count as failures. */
   readonly begunUnder: number;
   readonly #deps: ExchangePeerDependencies;
   readonly #owed = { keys: 0, bytes: 0 };
@@ -91,7 +90,7 @@ export class ExchangePeer {
     this.begunUnder = dependencies.layout.version;
   }
 
-  /** The process that answers now, and its store. Another process may lack what was compared. `undefined`: nobody answers. */
+  /** The connected peer process, if any. A different process may have lost data that was already compared. */
   get process(): StoreProcess | undefined {
     const peer = this.#deps.link.peer;
     if (peer === undefined) return undefined;
@@ -99,18 +98,15 @@ export class ExchangePeer {
     return { replicaId, generation, openedAtMark };
   }
 
-  /**
-   * The position of the peer's log of changes up to which everything was on its disk before it read the first hash. `undefined`:
-   * it keeps no log.
-   */
+  /** The position up to which the peer's change log was on disk before it read the first hash, or `undefined` if it has no log. */
   get place(): PeerPlace | undefined {
     return this.#place;
   }
 
-  /** Why none of the peer's answers counts any more: there is another map. `undefined`: they count. */
+  /** The failure to report if the cluster map has changed, which invalidates all responses. */
   get outdated(): Unanswered | undefined {
     if (this.#deps.layout.version === this.begunUnder) return undefined;
-    const message = `the cluster map has changed: ${this.begunUnder} is not the newest any more`;
+    const message = `the cluster map has changed: version ${this.begunUnder} is outdated`;
     return { kind: 'failed', why: 'other-map', message };
   }
 
@@ -164,9 +160,8 @@ export class ExchangePeer {
   }
 
   /**
-   * Merges a record into what the peer holds, with an fsync. `newest` is called right before sending, because the record may have
-   * been deleted while the call waited for the throttle, and others may have forgotten the deletion. `undefined`: there is no
-   * record any more.
+   * Merges a record into the peer's copy, with an fsync. `newest` is called just before sending, because the key may have been
+   * deleted and its tombstone collected while the call was throttled. It returns `undefined` if the record is gone.
    */
   async merge(
     key: Uint8Array,
@@ -177,11 +172,11 @@ export class ExchangePeer {
       return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
     });
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
-    if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };
+    if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'the peer did not fsync a merge' };
     return { kind: 'merged', changed: reply.value.changed };
   }
 
-  /** Makes everything durable that was compared. */
+  /** Makes the peer flush all the compared data. */
   async end(): Promise<({ readonly kind: 'ended' } & ComparisonEnded) | Unanswered> {
     const reply = await this.#ask(
       'endComparison',
@@ -229,7 +224,7 @@ export class ExchangePeer {
       return {
         kind: 'failed',
         why,
-        message: outcome.kind === 'timed-out' ? 'no answer in time' : outcome.reason,
+        message: outcome.kind === 'timed-out' ? 'timed out' : outcome.reason,
       };
     }
   }

@@ -1,7 +1,6 @@
 /**
- * Compares this node's records with those of one peer, for one replication. It descends both trees (core/repair/comparison.ts),
- * lists the keys under leaves that differ, repairs them, and has the peer make everything durable. Buckets with another
- * replication have other homes, and trees of their own.
+ * Runs one exchange with one peer for one replication factor. It descends both trees (core/repair/exchange.ts), lists the keys
+ * under the differing leaves, repairs them, and makes the peer flush.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -51,43 +50,34 @@ export interface ExchangeRequest {
   readonly ownerClass: OwnerClass;
   /** Defaults to `owned`. */
   readonly scope?: ComparedScope;
-  /** Only keys of this bucket are repaired. `undefined`: all. */
+  /** If set, only this bucket's keys are repaired. */
   readonly bucket?: string | undefined;
-  /** Count what differs, and change nothing. */
+  /** If true, counts the differences without repairing them. */
   readonly dryRun?: boolean;
-  /** Compare only these keys, because the others are known to be equal. `undefined`: all shared keys. */
+  /** If set, only these keys are compared, because the rest are known to be in sync. */
   readonly keys?: readonly Uint8Array[] | undefined;
-  /** Only the peer has to hold everything that this node holds, and not the other way round. */
+  /** If true, the sync is one-way: the peer gets this node's data, but not the reverse. */
   readonly handsOver?: boolean;
-  /**
-   * Whether the comparison also ends well if the two nodes alone cannot repair some keys. The outcome then names their
-   * partitions.
-   */
+  /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
   readonly throttle: Throttle;
   /** Ends the exchange at its next step. */
   readonly signal: AbortSignal;
 }
 
-/** What a comparison has done so far. */
 export interface ExchangeCounts extends ExchangeTraffic {
   /** 0 to 1. */
   progress: number;
   partitionsCompared: number;
-  /** Keys whose listings were compared. */
   keysCompared: number;
-  /** Keys on which the two replicas differed. */
   keysDiffering: number;
   keysRepaired: number;
-  /** Keys that could not be repaired by the two alone. */
+  /** The number of keys that the two nodes couldn't repair on their own. */
   keysLeft: number;
 }
 
 export type ExchangeOutcome =
-  /**
-   * Everything that both shared at the beginning is now equal, and durable at the peer. Both nodes had this map from beginning to
-   * end.
-   */
+  /** All data shared at the start is in sync, and durable on the peer. Both nodes used `mapNumber` throughout. */
   | {
       readonly kind: 'equal';
       readonly storedMark: number;
@@ -96,26 +86,25 @@ export type ExchangeOutcome =
       readonly store: ToldStore;
       /** See `ExchangePeer.place`. */
       readonly place: PeerPlace | undefined;
-      /** Partitions with keys that still differ: see `mayLeaveKeys`. `undefined`: there are none. */
+      /** The partitions with keys that still differ, if any. See `mayLeaveKeys`. */
       readonly left?: ReadonlySet<PartitionId> | undefined;
     }
-  /** Everything was looked at, but not everything is repaired, or was to be (on a dry run, or for one bucket). */
+  /** The walk finished, but some keys weren't repaired, or the exchange was a dry run or limited to one bucket. */
   | { readonly kind: 'looked' }
-  /** Trees are being built from the disk, here or at the peer. */
+  /** This node or the peer is still building its trees. */
   | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
   | { readonly kind: 'stopped' }
   | Unanswered;
 
-/** Partitions whose keys are listed and repaired at the same time. */
+/** The number of partitions that are listed and repaired concurrently. */
 const workersMax = 4;
-/** Keys of one partition that are repaired at the same time. They share an fsync on each side. */
+/** The number of keys per partition that are repaired concurrently. They share an fsync on each side. */
 const keysMax = 16;
-/** The number of keys in one page of a listing. */
 const pageKeys = 2_000;
-/** See the rare path `comparison-ends-late`. */
+/** The delay at the fault injection point `comparison-ends-late`. */
 const lateMs = 1_000;
 
-/** Compares. Rejects with EngineError if this node's disk fails. `counts` is updated meanwhile. */
+/** Runs an exchange and updates `counts` as it goes. Rejects with EngineError if the local disk fails. */
 export async function runExchange(
   dependencies: ExchangeRunDependencies,
   request: ExchangeRequest,
@@ -126,7 +115,6 @@ export async function runExchange(
   return await new ExchangeRun(dependencies, request, counts).run();
 }
 
-/** The counts of a comparison that has not begun. */
 export function noCounts(): ExchangeCounts {
   return {
     progress: 0,
@@ -151,9 +139,9 @@ class ExchangeRun {
   readonly #workers = new Set<Promise<void>>();
   /** Partitions with keys that could not be repaired. */
   readonly #left = new Set<PartitionId>();
-  /** Why the comparison goes no further. */
+  /** The reason that the exchange ended early. */
   #ending: Ending | undefined;
-  /** An error that a lane threw: the disk has failed, or there is a bug. */
+  /** An error thrown by a worker, which means a disk failure or a bug. */
   #thrown: { readonly error: unknown } | undefined;
 
   constructor(dependencies: ExchangeRunDependencies, request: ExchangeRequest, counts: ExchangeCounts) {
@@ -185,14 +173,14 @@ class ExchangeRun {
     this.#counts.progress = 1;
     const isLeft = this.#counts.keysLeft > 0 && !mayLeaveKeys;
     if (dryRun || bucket !== undefined || isLeft) return { kind: 'looked' };
-    // Rare path, safe: clients may write at any time between the first question and the last.
+    // Fault injection. This is safe because clients may write at any point during an exchange.
     if (env.rarePath('comparison-ends-late')) await sleep(env.timers, lateMs);
     const ended = await this.#peer.end();
     if (ended.kind === 'failed') return ended;
     const now = this.#peer.process;
     if (now === undefined || !isSameProcess(now, process)) {
-      // What was compared with the former process may not have survived its end.
-      return { kind: 'failed', why: 'away', message: 'the peer started again during the comparison' };
+      // The previous process may have lost the compared data when it exited.
+      return { kind: 'failed', why: 'away', message: 'the peer restarted during the exchange' };
     }
     await this.#deps.history.take(ownerClass, ended);
     const { storedMark, replica, newestEpoch, keepsHints } = ended;
@@ -238,12 +226,12 @@ class ExchangeRun {
       const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);
       if (theirs.kind === 'not-ready') return this.#end({ kind: 'not-ready', where: 'there' });
-      // Under another map the two nodes share other partitions.
+      // A new map may change which partitions the nodes share.
       if (this.#isOver) return;
       const own = trees.hashes(peer, ownerClass, scope, level, parents);
       if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
       if (!exchange.told(own, theirs.hashes)) {
-        const message = `${theirs.hashes.length} bytes of hashes instead of ${own.length}`;
+        const message = `expected ${own.length} bytes of hashes, got ${theirs.hashes.length}`;
         return this.#end({ kind: 'failed', why: 'malformed', message });
       }
       this.#counts.progress = exchange.progress;
@@ -251,7 +239,7 @@ class ExchangeRun {
     }
   }
 
-  /** Begins to compare the keys under leaves. Resolves when there is room for another partition. */
+  /** Waits for a free worker, then starts comparing the keys under the leaves. */
   async #compareLater(partition: PartitionId, leaves: readonly number[]): Promise<void> {
     while (this.#workers.size >= workersMax) await Promise.race(this.#workers);
     const worker = this.#compareKeys(partition, leaves)
@@ -277,7 +265,7 @@ class ExchangeRun {
       const page = await this.#page(step.side, partition, leaves, step.after ?? new Uint8Array(0));
       if (page.kind === 'failed') return this.#end(page);
       if (!difference.give(step.side, page.page)) {
-        return this.#end({ kind: 'failed', why: 'malformed', message: 'a listing that does not ascend' });
+        return this.#end({ kind: 'failed', why: 'malformed', message: 'a key listing is out of order' });
       }
     }
   }
@@ -290,7 +278,7 @@ class ExchangeRun {
   ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
     const { ownerClass } = this.#request;
     const { env, trees } = this.#deps;
-    // Rare path, safe: the next page begins after the last key of this one, whatever it holds.
+    // Fault injection. This is safe because each page starts after the previous page's last key.
     const limit = env.rarePath('comparison-page-of-one') ? 1 : pageKeys;
     if (side === 'theirs') return await this.#peer.listLeaves(partition, leaves, after, limit);
     return { kind: 'page', page: await trees.leafEntries(ownerClass, partition, leaves, after, limit) };
@@ -315,7 +303,7 @@ class ExchangeRun {
       repair = await repairOne({ records, peer: this.#peer, tombstones }, recordKey);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      // A record that cannot be decoded, or a key of no bucket. Two replicas cannot agree on it.
+      // The record can't be decoded or its bucket is unknown, so the replicas can't sync it.
       this.#leave(partition);
       return;
     }
@@ -334,13 +322,13 @@ class ExchangeRun {
       }
       case 'failed':
         if (repair.why !== 'refused') return this.#end(repair);
-        // The problem is this record and not the peer: it is too large to send, or the peer may not store it. Other keys can go on.
+        // Only this record is affected: it's too large to send, or the peer may not store it. Continue with the other keys.
         this.#leave(partition);
         return;
     }
   }
 
-  /** Notes that the two nodes alone cannot repair a key of this partition. */
+  /** Records a key that the two nodes can't repair on their own. */
   #leave(partition: PartitionId | undefined): void {
     this.#counts.keysDiffering++;
     this.#counts.keysLeft++;

@@ -1,6 +1,6 @@
 /**
- * The partitions of which a node keeps Merkle trees, and these trees, under the present cluster map. When the map changes, the
- * trees of partitions that stay are kept, because reading them again would stop comparisons for as long as that takes.
+ * Holds the Merkle trees of the partitions that this node stores under the current cluster map. Partitions that stay through a map
+ * change keep their trees, because rebuilding them would block anti-entropy.
  */
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
@@ -12,37 +12,36 @@ import { BucketTrees } from './bucket-trees.ts';
 import type { TreeRebuild } from './tree-rebuild.ts';
 
 /**
- * Which partitions a comparison covers.
+ * The partitions that an exchange covers.
  *
  * - `owned`: those that both nodes own.
- * - `held`: those that the peer owns and that this node owns, will get, or has to hand over. A node compares these during a
- *   change of owners. Any other comparison would give back to a node what it has just handed over.
- * - `held-by-peer`: the same with the roles exchanged.
+ * - `held`: those that the peer owns and that this node owns, is gaining or must transfer. Only membership changes use this scope,
+ *   because otherwise an exchange would send a node the data that it has just transferred.
+ * - `held-by-peer`: like `held`, with the roles reversed.
  */
 export type ComparedScope = 'owned' | 'held' | 'held-by-peer';
 
-/** The trees of one partition. */
 export interface HeldPartition {
   readonly id: PartitionId;
-  /** The trees that this node has to keep complete: those with a replication for which it holds the partition. */
+  /** The trees that must be kept complete: one for each replication factor under which this node holds the partition. */
   replicaIn: readonly number[];
-  /** One for each replication. */
+  /** One tree per replication factor. */
   trees: readonly PartitionTree[];
   /** The index of this partition in the tables. */
   slot: number;
-  /** All records were read, and every change since then was applied. */
+  /** True if all records were read and every later change was applied. */
   built: boolean;
-  /** Buckets whose records, if there are any, the trees count in the wrong place. */
+  /** Buckets whose records, if any, are counted in the wrong tree. */
   doubted: readonly string[];
-  /** A copy of the trees is stored, or queued for the disk. */
+  /** True if the trees are on disk or queued for it. */
   stored: boolean;
-  /** The number of the last look for quiet partitions before the last change. */
+  /** The number of the last idle check before the most recent change. */
   changedAt: number;
-  /** Some of what the trees count may not be on stable storage. */
+  /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
-  /** The keys of the records that were damaged when the partition was last read: see `TreeRebuild`. */
+  /** The keys of the records that were corrupt at the last rebuild. */
   damaged: ReadonlySet<string> | undefined;
-  /** The partition is being read. If this is another object by then, the reading is outdated. */
+  /** The rebuild in progress. Replacing or clearing it cancels that rebuild. */
   rebuild: TreeRebuild | undefined;
   /** Resolves when the records that are being dropped are gone. */
   emptying: Promise<void> | undefined;
@@ -53,31 +52,30 @@ export interface HeldPartitionsDependencies {
   readonly hash64: Hash64;
   /** The owner class of each bucket. */
   readonly buckets: ReadonlyMap<string, OwnerClass>;
-  /** The partitions of which a node owns a copy, will get one, or still has to hand one over, ascending. */
+  /** Returns the partitions that a node owns, is gaining or must still transfer, in ascending order. */
   readonly heldPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
-  /** The partitions that a node owns now, ascending. */
+  /** Returns the partitions that a node owns, in ascending order. */
   readonly ownedPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
 }
 
-/** What a new map means for stored copies of trees. */
+/** The effect of a new map on the stored trees. */
 export interface HeldChange {
-  /** Partitions that this node holds no more. */
+  /** The partitions that this node no longer holds. */
   readonly gone: readonly HeldPartition[];
-  /** Whether the stored trees were made under other rules. */
+  /** True if the stored trees were built under different rules. */
   readonly areRulesNew: boolean;
 }
 
 export class HeldPartitions {
   readonly #deps: HeldPartitionsDependencies;
   #buckets: BucketTrees;
-  /** For each tree, the partitions from which `#byId` was made. */
+  /** For each tree, the partition list from which `#byId` was built. */
   #lists: readonly (readonly PartitionId[])[] = [];
-  /** By partition. */
   #byId: readonly (HeldPartition | undefined)[] = [];
   #all: readonly HeldPartition[] = [];
-  /** By tree. */
+  /** One table per tree. */
   #tables: readonly TreeTable[] = [];
-  /** For each partition, its index in the tables. Below 0: this node does not hold it. */
+  /** Each partition's index in the tables, or a negative number if this node doesn't hold it. */
   #slotOf: Int32Array = new Int32Array(0);
   /** The number of incomplete partitions of each tree. */
   #incomplete: number[] = [];
@@ -89,7 +87,6 @@ export class HeldPartitions {
     this.follow();
   }
 
-  /** Which tree a record belongs to. */
   get buckets(): BucketTrees {
     return this.#buckets;
   }
@@ -99,17 +96,15 @@ export class HeldPartitions {
     return this.#all;
   }
 
-  /** `undefined`: this node does not hold it. */
   of(partition: PartitionId): HeldPartition | undefined {
     return this.#byId[partition];
   }
 
-  /** The leaves of a tree, by the slots of the partitions. */
   table(tree: number): TreeTable {
     return this.#tables[tree] as TreeTable;
   }
 
-  /** One tree of every partition, to be compared. */
+  /** Returns a view of the given tree across all partitions. */
   treesOf(tree: number): PartitionTrees {
     return {
       of: (partition) => this.#byId[partition]?.trees[tree],
@@ -122,7 +117,7 @@ export class HeldPartitions {
     return this.#incomplete[tree] === 0;
   }
 
-  /** Marks all trees of a partition as correct from now on, either as they are or as in `trees`. */
+  /** Marks a partition's trees as complete, first overwriting them with `trees` if given. */
   complete(held: HeldPartition, trees: readonly PartitionTree[] = held.trees): void {
     const wasComplete = isComplete(held);
     if (trees !== held.trees) assignAll(held.trees, trees);
@@ -132,7 +127,7 @@ export class HeldPartitions {
     for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
   }
 
-  /** Notes that nothing is left of the buckets of these owner classes. */
+  /** Clears the partition's trees for these owner classes. */
   empty({ trees }: HeldPartition, ownerClasses: readonly number[]): void {
     for (const ownerClass of ownerClasses) {
       const tree = this.#buckets.ofClass(ownerClass);
@@ -140,7 +135,7 @@ export class HeldPartitions {
     }
   }
 
-  /** The partitions that this node shares with another one, ascending. Under one map this is always the same array. */
+  /** Returns the partitions shared with a peer, in ascending order. The array is cached until the map changes. */
   sharedWith(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
     const tree = this.#buckets.ofClass(ownerClass);
     const { self, heldPartitions, ownedPartitions } = this.#deps;
@@ -151,13 +146,13 @@ export class HeldPartitions {
       const own = (scope === 'held' ? heldPartitions : ownedPartitions)(ownerClass, self);
       const theirs = (scope === 'held-by-peer' ? heldPartitions : ownedPartitions)(ownerClass, peer);
       shared = inBoth(own, theirs);
-      // Only members hold anything, so their number limits the size.
+      // Only members hold partitions, which bounds the cache.
       if (theirs.length > 0) this.#shared.set(name, shared);
     }
     return shared;
   }
 
-  /** Takes over the map as it is now. */
+  /** Applies the current cluster map. */
   follow(): HeldChange {
     const [buckets, byId, all, lists] = [this.#buckets, this.#byId, this.#all, this.#lists];
     const { self, heldPartitions } = this.#deps;
@@ -165,8 +160,7 @@ export class HeldPartitions {
     this.#lists = this.#buckets.ownerClasses.map((ownerClass) => heldPartitions(ownerClass, self));
     this.#shared.clear();
     const doubted = this.#buckets.differingFrom(buckets);
-    // Most new maps change neither, because they only begin the next step of a change. Clients wait meanwhile, so this has to be
-    // fast.
+    // Fast path: most new maps only advance the phase of a membership change, and client requests are blocked while this runs.
     if (doubted.length === 0 && areEqual(this.#lists, lists)) return { gone: [], areRulesNew: false };
     this.#byId = this.#heldNow(byId);
     this.#all = this.#byId.filter((held) => held !== undefined);
@@ -200,7 +194,7 @@ export class HeldPartitions {
     return byId;
   }
 
-  /** Makes new tables, and copies into them the trees of the partitions that stay. */
+  /** Allocates new tables and copies over the trees of the partitions that stay. */
   #takeTreesAlong(bucketsBefore: BucketTrees, before: readonly (HeldPartition | undefined)[]): void {
     const tablesBefore = this.#tables;
     const tables = this.#buckets.ownerClasses.map(() => new TreeTable(this.#all.length));
@@ -221,7 +215,7 @@ export class HeldPartitions {
   }
 }
 
-/** Fills a table from the former one. Neighbouring partitions are copied together, and nearly all still are neighbours. */
+/** Fills a table from its predecessor. Nearly all partitions stay adjacent, so they are copied in runs. */
 function copyRuns(
   table: TreeTable,
   tableBefore: TreeTable,
@@ -252,7 +246,6 @@ function areEqual(
   );
 }
 
-/** The state before anything is read or written. */
 function emptyPartition(id: PartitionId): HeldPartition {
   return {
     id,
@@ -262,9 +255,9 @@ function emptyPartition(id: PartitionId): HeldPartition {
     built: false,
     doubted: [],
     stored: false,
-    // Before the first look, so that a partition that is never written is quiet from the start.
+    // This precedes the first idle check, so a partition that is never written starts out idle.
     changedAt: -1,
-    // What an earlier run wrote may have reached only the operating system.
+    // The previous process's writes may still be only in the page cache.
     unsynced: true,
     damaged: undefined,
     rebuild: undefined,
@@ -272,12 +265,11 @@ function emptyPartition(id: PartitionId): HeldPartition {
   };
 }
 
-/** Whether the trees count every record in the right place. */
+/** Whether the trees count every record, each in the right tree. */
 export function isComplete({ built, doubted }: HeldPartition): boolean {
   return built && doubted.length === 0;
 }
 
-/** Copies the contents of `others` into `trees`. */
 export function assignAll(trees: readonly PartitionTree[], others: readonly PartitionTree[]): void {
   for (const [at, tree] of trees.entries()) tree.assign(others[at] as PartitionTree);
 }

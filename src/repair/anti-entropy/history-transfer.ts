@@ -1,8 +1,8 @@
 /**
- * What a replica tells a future replica at the end of an exchange, in addition to its records:
+ * The state that a replica sends to a future replica at the end of an exchange, in addition to its records:
  *
- * - The tombstones that it has collected. Only a node that knows about them can reject a late hint that would bring back a deleted
- *   value (see `TombstonePolicy.outlives`), or a store that was rolled back to before the deletion (see core/repair/store-fence.ts).
+ * - Its tombstone collection progress. The receiver needs this to reject a late hint that would bring back a deleted value (see
+ *   `TombstonePolicy.outlives`), or a store that was rolled back to before the deletion (see core/repair/store-fence.ts).
  * - Its Paxos promises to the leaders of linearizable keys.
  */
 
@@ -52,7 +52,7 @@ export class HistoryTransfer {
   async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
     const { layout, store, exchanges, acceptor } = this.#deps;
     const { tombstones, identity } = store;
-    // A store without a mark has never been heard of, so every hint is from before it.
+    // If this store has no watermark yet, no peer has heard of it, so every hint predates it.
     const mark = Math.max(1, identity.storedMark);
     await Promise.all([
       exchanges.takeFences(
@@ -60,12 +60,12 @@ export class HistoryTransfer {
       ),
       ...collected
         .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
-        // Known tombstones keep their earlier mark, because later hints contain only writes that came after the deletion.
+        // Known tombstones keep their earlier watermark, because later hints contain only writes made after the deletion.
         .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);
     for (const { partition, round, floor, leaderStore, leaderProcess } of promises) {
-      if (partition >= layout.partitions) throw new MalformedError(`a promise for partition ${partition}`);
+      if (partition >= layout.partitions) throw new MalformedError(`a promise names unknown partition ${partition}`);
       const leader = leaderStore === 0 ? undefined : { store: leaderStore, process: leaderProcess };
       const place = { replication: ownerClass, partition: partition as PartitionId };
       await acceptor.learn(place, { round, floor, leader });

@@ -1,6 +1,6 @@
 /**
- * Makes one key equal on two replicas. It reads what the peer holds, merges it here, and sends the merged record back if the peer
- * lacks a part of it. Records are only merged and never overwritten, so writes may go on meanwhile.
+ * Syncs one key between two replicas: reads the peer's record, merges it locally, and sends the result back if the peer lacks any
+ * of it. Records are merged, never overwritten, so concurrent writes are safe.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -13,9 +13,9 @@ import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 import type { ExchangePeer, Unanswered } from './exchange-peer.ts';
 
-/** The part of this node's replica that a repair needs. Throws and rejects with EngineError. */
+/** The local replica. Its methods throw or reject with EngineError. */
 export interface RepairedRecords {
-  /** Reads from the disk and not from memory, and returns the record even if reads answer it as absent. */
+  /** Reads from disk, bypassing memory. Returns the record even if clients read it as absent. */
   readStored(recordKey: Uint8Array): StoredRead;
   merge(
     recordKey: Uint8Array,
@@ -26,11 +26,13 @@ export interface RepairedRecords {
 
 /** The result for a key whose listings differed. */
 export type KeyRepair =
-  /** Both hold the same by now, or one side has collected a deletion that the other is about to collect. */
+  /** The records are equal, or one side has collected a tombstone that the other will collect soon. */
   | { readonly kind: 'equal' }
-  /** Both now hold the merged record durably. After `lookAtKey`: they differ. */
+  /** Both sides durably hold the merged record. From `lookAtKey`, this means that the records differ. */
   | { readonly kind: 'repaired' }
-  /** The record of one side is damaged. One intact copy does not prove that nothing was lost, so all replicas must be asked. */
+  /**
+   * One side's record is corrupt. A single intact copy doesn't prove that nothing was lost, so the repair must read all replicas.
+   */
   | { readonly kind: 'damaged' }
   | Unanswered;
 
@@ -41,8 +43,8 @@ export interface KeyRepairDependencies {
 }
 
 /**
- * Whether one key still differs, without sending a record over the network. Listings leave out aged deletions, so a record that
- * only the peer holds has not aged. Rejects with EngineError.
+ * Checks whether a key still differs, without transferring its record. Listings omit aged tombstones, so a record that only the
+ * peer has isn't aged. Rejects with EngineError.
  */
 export async function lookAtKey(
   { records, peer, tombstones }: KeyRepairDependencies,
@@ -70,7 +72,7 @@ export async function repairKey(
   const before = records.readStored(recordKey);
   if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };
   if (isSame(before, theirs)) return { kind: 'equal' };
-  // What one side has collected must not come back from the other, which has simply not collected it yet.
+  // Don't restore a collected tombstone from a replica that just hasn't collected it yet.
   if (theirs.kind === 'absent' && before.kind === 'found' && tombstones.isAged(recordKey, before.record))
     return { kind: 'equal' };
   if (before.kind === 'absent' && theirs.kind === 'found' && tombstones.isAged(recordKey, theirs.record))
@@ -96,10 +98,9 @@ export async function repairKey(
 }
 
 /**
- * Makes sure that the peer holds everything that this node holds for one key, and changes nothing here, because this node is
- * about to drop the key. Writes since it stopped owning the key make the records differ, and are only read. A damaged record has
- * nothing to hand over, because the owners have everything that anybody was told. Rejects with EngineError, or with
- * MalformedError if the peer sent an invalid record.
+ * Ensures that the peer has this node's data for a key. Changes nothing locally, because this node is about to drop the key. Newer
+ * writes on the peer make the records differ, but are only read. A corrupt local record is skipped, because the replicas have every
+ * acknowledged write. Rejects with EngineError, or with MalformedError if the peer sent an invalid record.
  */
 export async function handOverKey(
   { records, peer }: KeyRepairDependencies,
@@ -107,7 +108,7 @@ export async function handOverKey(
 ): Promise<KeyRepair> {
   const own = records.readStored(recordKey);
   if (own.kind !== 'found') return { kind: 'equal' };
-  // For a linearizable key, the new owners hold everything that was decided, because under `both` nothing was decided without them.
+  // The new replicas have every committed linearizable write, because the joint phase commits nothing without them.
   if (isLinearizableRecord(own.record)) return { kind: 'equal' };
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;

@@ -1,6 +1,6 @@
 /**
- * Damaged records of which every other home holds nothing. Usually they were deletions that rotted after the others had collected
- * them. Nobody can repair them, so they are given up (ADR 15).
+ * Discards corrupt records that no other replica has, and that therefore can't be repaired (ADR 15). Most are tombstones that
+ * became corrupt after the other replicas had collected them.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -10,7 +10,6 @@ import type { Logger } from '../../observe/log.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 
-/** The part of a record's place that is needed here. */
 export interface LostPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
@@ -25,25 +24,24 @@ export interface LostRecordsDependencies<Place extends LostPlace> {
   readonly clock: Pick<HybridClock, 'now'>;
 }
 
-/** The most keys that may be given up soon. More have to wait for their turn. */
+/** The maximum number of keys tracked at once. Further keys wait until there is room. */
 const keysMax = 1_000;
 
 export class LostRecords<Place extends LostPlace> {
   readonly #deps: LostRecordsDependencies<Place>;
   readonly #graceMs: number;
-  /** When each key was first found lost, and what may have been collected by that time. */
+  /** When each key was first found lost, and how far tombstone collection could have progressed by then. */
   readonly #found = new Map<string, { readonly atMs: number; readonly collected: Collected }>();
 
-  /** `graceMs`: of tombstones. */
   constructor(dependencies: LostRecordsDependencies<Place>, graceMs: number) {
     this.#deps = dependencies;
     this.#graceMs = graceMs;
   }
 
   /**
-   * Called for a key whose record is damaged here while all other homes say that they hold nothing. Gives the record up when it
-   * was found lost twice, half a grace apart. After that, hints that were kept before the first time are refused, as after a
-   * collection. A newer hint may be the only copy of a write at ANY. Rejects with EngineError.
+   * Reports a key that is corrupt here and absent on all other replicas. Discards the record after two reports that are half a
+   * tombstone grace period apart. Hints from before the first report are then rejected, as after tombstone collection. Newer hints
+   * are accepted, because they may be the only copy of a write at ANY. Rejects with EngineError.
    */
   async lost(place: Place): Promise<void> {
     const { log, replica, index, identity, clock } = this.#deps;
@@ -66,12 +64,11 @@ export class LostRecords<Place extends LostPlace> {
     await index.raiseCollected(place.partition, first.collected);
     if (!replica.removeCorrupt(place)) return;
     const recordKey = Buffer.from(place.recordKey).toString('base64');
-    log.error({ recordKey }, 'a damaged record was given up: no other replica holds anything of its key');
+    log.error({ recordKey }, 'discarded a corrupt record because no other replica has its key');
   }
 
   /**
-   * Called when a damaged record is replaced or removed. What rots there later is another record, and hints that were kept
-   * meanwhile may be needed.
+   * Resets a key whose corrupt record was replaced or removed. If the key is corrupted again, hints from in between may be needed.
    */
   replaced({ recordKey }: Pick<LostPlace, 'recordKey'>): void {
     if (this.#found.size > 0) this.#found.delete(mapKeyOf(recordKey));

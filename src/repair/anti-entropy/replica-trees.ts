@@ -1,7 +1,6 @@
 /**
- * The Merkle trees of this node's records, updated with every write. There is one set of trees for each replication that a bucket
- * uses, because buckets with different replications have different homes. core/repair/merkle-tree.ts defines the tree, and
- * held-partitions.ts knows which partitions have one.
+ * Maintains the Merkle trees of this node's records on every write. Each replication factor in use has its own set of trees,
+ * because it has its own replicas. core/repair/merkle-tree.ts defines the tree, and held-partitions.ts tracks the partitions.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -44,45 +43,34 @@ export interface ReplicaTreesDependencies
   extends HeldPartitionsDependencies,
     Omit<TreeRebuildDependencies, 'treeOf'> {
   readonly env: Env;
-  /**
-   * Hashes record keys. It may remember the last hash, because the caller that changes a record has just hashed its key.
-   */
+  /** Hashes record keys. It may cache the last result, because a writer has just hashed the same key. */
   readonly keyHash64: Hash64;
   readonly store: TreeStore;
-  /** Whether a record is only a deletion that a listing must leave out. */
+  /** Whether a record is an aged tombstone, which listings must omit. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
-  /**
-   * Called if a partition that was read again has other trees than those that were kept. Either bits have rotted, or there is a
-   * bug.
-   */
+  /** Called when a rebuilt tree differs from the maintained one, which indicates disk corruption or a bug. */
   readonly onRepaired: (partition: PartitionId) => void;
-  /** Called with background errors of the store. The store's own listeners stop the node. */
+  /** Receives background storage errors. The store's own listeners stop the node. */
   readonly onError: (error: unknown) => void;
 }
 
 export interface ReplicaTreesOptions {
   /** The number of partitions. */
   readonly partitions: number;
-  /** Every partition is read again about once in this time. */
+  /** The approximate interval at which each partition is reread. */
   readonly rebuildEveryMs: number;
-  /**
-   * How often to look for quiet partitions whose trees are not stored. A partition is quiet if it had no write for one such
-   * interval.
-   */
+  /** How often to save the trees of idle partitions. A partition is idle after one such interval without a write. */
   readonly storeEveryMs?: number;
 }
 
 const storeEveryMs = 10_000;
-/** Empty partitions that are read before the rest of the process gets a turn. */
+/** The number of empty partitions to read before yielding to the event loop. */
 const emptyPerTick = 16;
 /** The maximum total size of the keys in one listing. */
 const listingBytesMax = 2 ** 20;
 const millisecondsPerSecond = 1_000;
 
-/**
- * Keeps the trees of one node. Call `open` before the first write, `start` when the node serves, and `stop` before its store is
- * closed.
- */
+/** Call `open` before the first write, `start` once the node is serving, and `stop` before closing the store. */
 export class ReplicaTrees implements BackgroundService {
   readonly #deps: ReplicaTreesDependencies;
   readonly #options: Required<ReplicaTreesOptions>;
@@ -109,7 +97,7 @@ export class ReplicaTrees implements BackgroundService {
     this.#rebuildDeps = { ...dependencies, treeOf: (recordKey) => this.#held.buckets.ofRecord(recordKey) };
   }
 
-  /** The owner classes that have a tree, ascending. */
+  /** The owner classes that have a tree, in ascending order. */
   get replications(): readonly number[] {
     return this.#held.buckets.ownerClasses;
   }
@@ -127,7 +115,7 @@ export class ReplicaTrees implements BackgroundService {
     };
   }
 
-  /** Loads what is stored. Nothing may be written before it resolves. Rejects with EngineError. */
+  /** Loads the stored trees. No record may be written until this resolves. Rejects with EngineError. */
   async open(): Promise<void> {
     const useless: PartitionId[] = [];
     const partitions = this.#held;
@@ -142,22 +130,22 @@ export class ReplicaTrees implements BackgroundService {
       held.unsynced = false;
     }
     if (await this.#deps.records.isEmpty()) for (const held of partitions.all) partitions.complete(held);
-    // Removed at once. A partition whose trees nobody keeps would be written without removing the stored copy.
+    // Remove unusable trees now, because later writes to their partitions wouldn't invalidate them.
     await Promise.all(useless.map((partition) => this.#deps.store.remove(partition)));
   }
 
-  /** Begins to read the partitions whose trees were not stored, and later reads all of them again from time to time. */
+  /** Starts building the missing trees, and then periodically rereads every partition. */
   start(): void {
     const { env, onError } = this.#deps;
     this.#started = true;
-    // Starts at a random partition, so that even a node that is restarted every day gets to all of them.
+    // Start at a random partition, so that even a node that restarts daily eventually covers all of them.
     this.#nextRound = Math.floor(env.random.fraction() * this.#held.all.length);
     this.#readIncomplete();
     this.#storeTimer = env.timers.every(this.#options.storeEveryMs, () => {
       this.#looks++;
-      // Rare path, safe: any partition may be read again at any time.
+      // Fault injection. This is safe because any partition may be reread at any time.
       if (env.rarePath('tree-read-needlessly')) this.#rebuildNext();
-      // Rare path, safe: what was just written is queued before the copy, and unsynced changes are flushed first.
+      // Fault injection. This is safe because recent writes are queued before the trees, and unsynced writes are flushed first.
       const early = env.rarePath('tree-stored-early');
       this.#storing ??= storeQuiet(this.#deps, this.#held, this.#looks - (early ? 0 : 2))
         .catch(onError)
@@ -168,13 +156,13 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Follows a new cluster map, in one piece with it. Keeps the trees of the partitions that stay, reads the new ones (old records
-   * of them may still be here), and forgets the others.
+   * Must be called synchronously with each cluster map change. Keeps the trees of partitions that stay, drops those of partitions
+   * that leave, and reads new partitions, which may still contain old records.
    */
   layoutChanged(): void {
     const { gone, areRulesNew } = this.#held.follow();
     for (const held of areRulesNew ? [...gone, ...this.#held.all] : gone) {
-      // Before anything else is written, as always, because a later map may have the same rules and partitions again.
+      // Remove the stored trees before any further write, because a later map may restore the same rules and partitions.
       if (held.stored) this.#forget(held);
     }
     if (this.#started && !this.#stopped) this.#readIncomplete();
@@ -190,7 +178,7 @@ export class ReplicaTrees implements BackgroundService {
     this.#turnTimer = this.#deps.env.timers.every(everyMs, () => this.#rebuildNext());
   }
 
-  /** Stops reading and stores the complete trees. Later writes are still applied. */
+  /** Stops rebuilding and saves the complete trees. Later writes still update the trees. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#turnTimer?.cancel();
@@ -200,14 +188,14 @@ export class ReplicaTrees implements BackgroundService {
     try {
       await storeQuiet(this.#deps, this.#held, this.#looks, Number.POSITIVE_INFINITY);
     } catch (error) {
-      // These partitions are read again at the next start.
+      // The next startup rebuilds the unsaved trees.
       this.#deps.onError(error);
     }
   }
 
   /**
-   * Follows a change of a record, before the change is queued for the disk and in one piece with that. `before` and `after`: the
-   * bytes of the record, `undefined` for none. The write goes on whatever happens here.
+   * Applies a record change to the trees. Must be called synchronously just before the change is queued for the disk. `before` and
+   * `after` are the encoded records, or `undefined` if absent. The write proceeds regardless of what happens here.
    */
   changed(
     place: {
@@ -224,12 +212,12 @@ export class ReplicaTrees implements BackgroundService {
     held.changedAt = this.#looks;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
-    // The old record is counted in the wrong tree, and the search for such records may no longer find it.
+    // The old record is counted in the wrong tree, and `hasRecordsOf` may miss it after this change.
     if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
       held.built = false;
-    // Until its walk begins, an incomplete partition has no trees to update.
+    // An unbuilt partition has no trees to update until its rebuild starts.
     if (!held.built && rebuild === undefined) return;
-    // Looked up by name, because the key may have been placed under an earlier map, in which it belonged to another tree.
+    // Look up the bucket by name, because `place` may come from an earlier map that assigned the key to another tree.
     const tree = this.#held.buckets.ofRecord(place.recordKey);
     if (tree === undefined) return;
     const table = this.#held.table(tree);
@@ -246,13 +234,13 @@ export class ReplicaTrees implements BackgroundService {
       table.toggle(held.slot, leaf, element);
       rebuild?.trees[tree]?.toggle(leaf, element);
     }
-    // The trees may still count the record as it was before the damage.
+    // The trees may still include the record's hash from before it was corrupted.
     if (before === 'damaged') this.#enqueue(held.id);
   }
 
   /**
-   * Makes `remove` delete everything that a partition holds of the buckets of these owner classes. Nobody may write there until
-   * this resolves. Rejects like `remove`.
+   * Runs `remove`, which must delete all of a partition's records in these owner classes, and clears their trees. Those buckets
+   * must not be written in the partition until this resolves. Rejects if `remove` does.
    */
   async emptied(
     partition: PartitionId,
@@ -275,39 +263,37 @@ export class ReplicaTrees implements BackgroundService {
     if (this.#held.of(partition) === held) this.#held.empty(held, ownerClasses);
   }
 
-  /** Whether the records of a partition are being read: see `RecordChanges`. */
+  /** Whether the partition is being rebuilt. See `RecordChanges`. */
   isWalked(partition: PartitionId): boolean {
     return this.#held.of(partition)?.rebuild !== undefined;
   }
 
-  /** Handles a record that was found damaged. The trees count its old state, and have to show that it is missing. */
+  /** Schedules a rebuild after a corrupt record is found, so that the trees stop counting its intact version. */
   damaged(recordKey: Uint8Array): void {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
     const { damaged: corrupt = new Set() } = held;
-    // What the last walk through the partition found damaged is counted so. With too many, those that rot later wait for the next.
+    // The last rebuild already accounts for the corrupt records that it found. If it found too many, wait for the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
-  /** Whether the trees of this owner class are complete. Until then they are being built from the disk and cannot be compared. */
+  /** Whether the trees of this owner class are fully built and can be compared. */
   ready(ownerClass: number): boolean {
     const tree = this.#held.buckets.ofClass(ownerClass);
     return tree !== undefined && this.#held.isReady(tree);
   }
 
   /**
-   * The partitions that this node and `peer` share, ascending. Under one cluster map this is always the same array, and equal on
-   * both nodes. Empty for an unknown peer or owner class.
+   * Returns the partitions shared with `peer`, in ascending order, or none for an unknown peer or owner class. Under a given
+   * cluster map, this is always the same array, and both nodes compute the same list.
    */
   sharedPartitions(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
     return this.#held.sharedWith(peer, ownerClass, scope);
   }
 
   /**
-   * The hashes of one level of the tree over the shared partitions, 8 bytes each (see `treeHashes`). `parents`: none at levels 0
-   * and 1, group numbers at level 2, partition numbers at level 3, strictly ascending, at most 1,024. `undefined`: the trees are
-   * not ready, or the question is invalid. The hashes include every write that this replica has accepted, even if it is still on
-   * its way to the disk.
+   * Returns one level of hashes over the shared partitions (see `treeHashes`), or `undefined` if the trees aren't ready or the
+   * request is invalid. The hashes include every accepted write, even if it hasn't reached the disk yet.
    */
   hashes(
     peer: NodeId,
@@ -323,8 +309,8 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * The keys under some leaves and the digests of their records. They are read in one walk over the whole partition, after the
-   * record key `after` (empty: from the first), at most `limit` of them. Aged deletions are left out. Rejects with EngineError.
+   * Lists up to `limit` keys under the leaves, with their record digests, in one scan of the partition. The scan starts after the
+   * record key `after`, or at the beginning if that is empty. Omits aged tombstones. Rejects with EngineError.
    */
   async leafEntries(
     ownerClass: OwnerClass,
@@ -349,20 +335,20 @@ export class ReplicaTrees implements BackgroundService {
     return { entries, more: false };
   }
 
-  /** Uses the present buckets, because the map may change while a listing is read. */
+  /** Uses the current buckets, because the map may change during a listing. */
   #isOf(ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
     const { buckets } = this.#held;
     const tree = buckets.ofRecord(recordKey);
     return tree !== undefined && tree === buckets.ofClass(ownerClass);
   }
 
-  /** The trees of a partition, one for each replication. `undefined`: the partition has yet to be read, or is being read. */
+  /** Returns a partition's trees, one per replication factor, or `undefined` if they are incomplete or being rebuilt. */
   treesOf(partition: PartitionId): readonly PartitionTree[] | undefined {
     const held = this.#held.of(partition);
     return held !== undefined && isComplete(held) && held.rebuild === undefined ? held.trees : undefined;
   }
 
-  /** Reads a partition again and corrects its trees, while writes go on. Rejects with EngineError. */
+  /** Rereads a partition and corrects its trees without blocking writes. Rejects with EngineError. */
   rebuild(partition: PartitionId): Promise<void> {
     if (this.#held.of(partition) !== undefined) this.#enqueue(partition);
     return this.#queue.get(partition)?.promise ?? Promise.resolve();
@@ -371,7 +357,7 @@ export class ReplicaTrees implements BackgroundService {
   #enqueue(partition: PartitionId): void {
     if (this.#stopped || this.#queue.has(partition)) return;
     const waiting = Promise.withResolvers<void>();
-    // Callers that wait learn of the error. For all others there is `onError`.
+    // Avoid an unhandled rejection. The error also goes to `onError`.
     waiting.promise.catch(() => undefined);
     this.#queue.set(partition, waiting);
     this.#working ??= this.#work();
@@ -380,8 +366,8 @@ export class ReplicaTrees implements BackgroundService {
   async #work(): Promise<void> {
     const { env, onError } = this.#deps;
     for (let done = 0, keysRead = this.#keysRead; ; done++) {
-      // This also comes before the first partition, so that the caller can go on. Reading many small partitions must not block
-      // the node. A node that joins has thousands of empty ones, and it cannot be compared with before they are read.
+      // Yield before the first partition, so that the caller can continue, and regularly after that. Empty partitions are batched,
+      // because a joining node must read thousands of them before anti-entropy can start.
       if (done % emptyPerTick === 0 || this.#keysRead > keysRead) {
         keysRead = this.#keysRead;
         await yieldToEventLoop(env.timers);
@@ -415,8 +401,7 @@ export class ReplicaTrees implements BackgroundService {
       partitions: this.#options.partitions,
     });
     held.rebuild = rebuild;
-    // If a new map makes this reading useless, the map puts the partition into the queue again, provided that this node still
-    // holds it.
+    // A map change that cancels this rebuild also requeues the partition, if this node still holds it.
     const isOver = (): boolean => this.#stopped || held.rebuild !== rebuild;
     try {
       if (!(await rebuild.run(isOver)) || isOver()) return;
@@ -438,16 +423,14 @@ export class ReplicaTrees implements BackgroundService {
     this.#deps.onRepaired(held.id);
   }
 
-  /**
-   * Whether the partition does not have to be read, because only some buckets were doubted and none of them has a record there.
-   */
+  /** Whether the rebuild can be skipped, because only some buckets were in doubt and none has a record in the partition. */
   async #isBeyondDoubt(held: HeldPartition): Promise<boolean> {
     const { doubted } = held;
     if (!held.built || doubted.length === 0) return false;
     const isWrong = await hasRecordsOf(this.#deps, held.id, doubted);
-    // Another map came meanwhile. It has put the partition into the queue again if there is anything to do.
+    // The map changed during the search, and has requeued the partition if necessary.
     if (this.#held.of(held.id) !== held || held.doubted !== doubted) return true;
-    // A change during the search may have made the trees wrong.
+    // A concurrent write may also have cleared `built`.
     if (isWrong) held.built = false;
     if (held.built) this.#held.complete(held);
     return held.built;
@@ -461,7 +444,7 @@ export class ReplicaTrees implements BackgroundService {
     if (held !== undefined) this.#enqueue(held.id);
   }
 
-  /** Removes the stored copy. Nothing that is queued later can reach the disk without this removal. */
+  /** Removes the stored trees. No later write can reach the disk without this removal. */
   #forget(held: HeldPartition): void {
     held.stored = false;
     this.#deps.store.remove(held.id).catch(this.#deps.onError);

@@ -1,5 +1,3 @@
-/** The local records from which a divergence measurement draws its keys. */
-
 import type { PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
@@ -7,7 +5,7 @@ import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 
-/** Implements `SampledStore` of api/admin/divergence.ts. */
+/** Returns the local records that a divergence measurement samples. Implements `SampledStore` in api/admin/divergence.ts. */
 export function sampledRecords(
   layout: Pick<ClusterLayout, 'self' | 'buckets' | 'bucketOf' | 'placementFor'>,
   records: Pick<RecordStore, 'entries'>,

@@ -1,15 +1,15 @@
-/** What the trees of a node are doing. */
+/** The status of a node's Merkle trees. */
 export interface TreeProgress {
   readonly partitions: number;
   /** Partitions whose trees are not complete yet. */
   readonly unbuilt: number;
-  /** Partitions that wait to be read, including the one that is being read. */
+  /** Partitions that are queued for a rebuild or are being rebuilt. */
   readonly waiting: number;
-  /** Partitions whose trees are stored as they are. */
+  /** Partitions whose current trees are saved. */
   readonly stored: number;
-  /** Partitions and records read since the start. */
+  /** Partitions and records read since startup. */
   readonly rebuilt: number;
   readonly keysRead: number;
-  /** Partitions that were read again and had other trees than those that were kept. */
+  /** Partitions whose rebuilt trees differed from the maintained ones. */
   readonly repaired: number;
 }

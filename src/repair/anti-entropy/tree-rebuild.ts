@@ -1,7 +1,6 @@
 /**
- * Reads a partition from the disk and builds its trees again, while writes go on. The new trees count every write that was
- * accepted by then: the records of one moment, the newest changes that were on their way to the disk at that moment, and
- * everything that changed since.
+ * Rebuilds a partition's trees from disk without blocking writes. The new trees include every accepted write: a snapshot of the
+ * records, the writes that were pending at the snapshot, and all later writes.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -18,31 +17,30 @@ import {
 } from '../../core/repair/merkle-tree.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 
-/** A change that is on its way to the disk. */
+/** A write that hasn't reached the disk yet. */
 export interface UnstoredChange {
   readonly place: { readonly recordKey: Uint8Array };
-  /** `undefined`: the record is being removed. */
+  /** `undefined` if the record is being removed. */
   readonly bytes: Uint8Array | undefined;
 }
 
 export interface TreeRebuildDependencies {
   readonly records: Pick<RecordStore, 'isEmpty' | 'entries'>;
-  /** The newest change of every key of a partition that has a change on its way to the disk. */
+  /** Returns the newest pending write of each key in the partition. */
   readonly changesIn: (partition: PartitionId) => Iterable<UnstoredChange>;
   readonly throttle: Throttle;
   readonly hash64: Hash64;
-  /** The tree to which a record belongs. `undefined`: none, because its bucket does not exist. */
+  /** Returns the tree of a record, or `undefined` if its bucket doesn't exist. */
   readonly treeOf: (recordKey: Uint8Array) => number | undefined;
   /** Called for every record that is read. */
   readonly onRead?: ((recordKey: Uint8Array, record: Uint8Array) => void) | undefined;
 }
 
-/** The number of keys that are read before the throttle is asked again. */
+/** The number of keys to read between calls to the throttle. */
 const keysPerSlice = 256;
-/** The most damaged records of a partition that are remembered. */
+/** The maximum number of corrupt records remembered per partition. */
 export const corruptMax = 100;
 
-/** The trees of one partition while they are built. */
 export class TreeRebuild {
   readonly partition: PartitionId;
   readonly trees: readonly PartitionTree[];
@@ -62,25 +60,24 @@ export class TreeRebuild {
     this.trees = Array.from({ length: options.treeCount }, () => new PartitionTree());
   }
 
-  /** Records that were read. */
+  /** The number of records read. */
   get keys(): number {
     return this.#keys;
   }
 
-  /** The keys of those among them that failed their checksum, by `mapKeyOf`, up to `corruptMax`. `undefined`: none did. */
+  /** The keys (`mapKeyOf`) of up to `corruptMax` records that failed their checksum, or `undefined` if none did. */
   get damaged(): ReadonlySet<string> | undefined {
     return this.#corrupt.size === 0 ? undefined : this.#corrupt;
   }
 
   /**
-   * Reads everything. From the call on, the caller that keeps the trees must also toggle every change of the partition in
-   * `trees`. Resolves with false if `isStopped` said so. Rejects with EngineError.
+   * Reads the partition. From this call on, the caller must also apply every write in the partition to `trees`. Resolves to false
+   * if stopped. Rejects with EngineError.
    */
   async run(isStopped: () => boolean): Promise<boolean> {
     const { records, throttle } = this.#deps;
     const entries = records.entries(this.partition)[Symbol.asyncIterator]();
-    // The first call fixes the moment that the walk shows. The changes on their way to the disk are noted before anything else
-    // runs, because the walk may or may not include them.
+    // The first `next` call takes the snapshot. Capture the pending writes synchronously, because it may or may not include them.
     let next = entries.next();
     const unstored = this.#addUnstored();
     let sliceKeys = 0;
@@ -137,10 +134,7 @@ export class TreeRebuild {
   }
 }
 
-/**
- * Whether a partition has any record of these buckets, on the disk or on its way there. This takes one look for each bucket,
- * however many records there are. Rejects with EngineError.
- */
+/** Whether a partition has any stored or pending record in these buckets. Takes one seek per bucket. Rejects with EngineError. */
 export async function hasRecordsOf(
   { records, changesIn }: Pick<TreeRebuildDependencies, 'records' | 'changesIn'>,
   partition: PartitionId,
@@ -149,7 +143,7 @@ export async function hasRecordsOf(
   const isOfThese = (recordKey: Uint8Array): boolean => isOfBuckets(recordKey, buckets);
   for (const { place } of changesIn(partition)) if (isOfThese(place.recordKey)) return true;
   for (const bucket of buckets) {
-    // Record keys begin with the name of their bucket, so the first one after the name alone is the first key of the bucket.
+    // Record keys start with the bucket name, so seeking past the bare name finds the bucket's first key.
     for await (const [recordKey] of records.entries(partition, new TextEncoder().encode(bucket))) {
       if (isOfThese(recordKey)) return true;
       break;

@@ -1,13 +1,16 @@
 /**
- * What collection of tombstones relies on, kept through restarts: comparisons that ripen or are relied on, and the fences
- * around stores. Engine keys: 0x07 0x01, replication as one byte, the peer's node id; 0x07 0x02, replica id as eight bytes; and
- * 0x07 0x03, the peer's node id, for the replica ids under which its stores have come. Values are the numbers of
- * core/repair/peer-comparisons.ts, eight bytes each, big-endian, behind a format byte. And 0x07 0x04: the digest of the
- * rules under which was compared, eight bytes. These bytes may not change.
+ * Persists the exchanges and fences that tombstone collection relies on. The format must not change. The engine keys are:
  *
- * What is damaged is forgotten. Of comparisons that only costs time. Of a fence it takes an old disk that is put back besides
- * to do harm; the strictest fence in its place would have a healthy peer set all its data aside because of a bit that rotted
- * here. Of a damaged list of stores those that greet again are known.
+ *   0x07 0x01, replication factor (1 byte), peer's node ID  the exchanges with that peer
+ *   0x07 0x02, replica ID (8 bytes)                         the fence for that store
+ *   0x07 0x03, peer's node ID                               the replica IDs that the peer has used
+ *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
+ *
+ * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see core/repair/peer-exchanges.ts).
+ *
+ * Corrupt entries are ignored. Losing an exchange only delays collection. Losing a fence is harmful only if an old disk is also
+ * restored, whereas assuming the strictest fence would let one flipped bit here make a healthy peer quarantine all its data. A lost
+ * list of replica IDs is relearned from handshakes.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -31,7 +34,7 @@ export interface ExchangeStoreDependencies {
   readonly commit: GroupCommit;
 }
 
-/** What is kept of the comparisons with one peer, for one replication. */
+/** The retained exchanges with one peer for one replication factor. */
 export interface StoredExchanges {
   readonly peer: NodeId;
   readonly ownerClass: OwnerClass;
@@ -62,8 +65,8 @@ export class ExchangeStore {
   }
 
   /**
-   * Forgets the comparisons that were made under other rules (which keys there are, and whose homes the nodes are): they say
-   * nothing of a key that nobody compared then. Called before `read`. `rules`: eight bytes. Rejects with EngineError.
+   * Discards the exchanges if they ran under different rules (buckets and replica placement), because they prove nothing about keys
+   * that they didn't cover. `rules` is 8 bytes. Call this before `read`. Rejects with EngineError.
    */
   async keepUnder(rules: Uint8Array): Promise<void> {
     const { engine, crc32, commit } = this.#deps;
@@ -80,17 +83,14 @@ export class ExchangeStore {
     await this.putRules(rules);
   }
 
-  /**
-   * From now on comparisons are made under these rules. Those that were made under others must be taken away before, in the queue.
-   * Rejects with EngineError.
-   */
+  /** Stores the rules for future exchanges. The removal of older exchanges must be queued first. Rejects with EngineError. */
   putRules(rules: Uint8Array): Promise<void> {
     const { crc32, commit } = this.#deps;
     const key = Uint8Array.of(prefix, rulesKind);
     return commit.write({ kind: 'put', key, value: sealValue(crc32, key, rules) }, { sync: true });
   }
 
-  /** All that is stored. Rejects with EngineError. */
+  /** Rejects with EngineError. */
   async read(): Promise<StoredExchangeLog> {
     const exchanges: StoredExchanges[] = [];
     const stores = new Map<NodeId, readonly number[]>();
@@ -127,13 +127,13 @@ export class ExchangeStore {
     return this.#put(Uint8Array.of(prefix, exchangeKind, ownerClass, ...id), numbers, options.sync);
   }
 
-  /** On stable storage when it resolves. Rejects with EngineError. */
+  /** Resolves once the fence is durable. Rejects with EngineError. */
   putFence(replicaId: number, { process, mark }: Fence): Promise<void> {
     const key = Uint8Array.of(prefix, fenceKind, ...number64(replicaId));
     return this.#put(key, [process.replicaId, process.generation, process.openedAtMark, mark], true);
   }
 
-  /** On stable storage when it resolves. Rejects with EngineError. */
+  /** Resolves once the list is durable. Rejects with EngineError. */
   putStores(peer: NodeId, replicaIds: readonly number[]): Promise<void> {
     const key = Uint8Array.of(prefix, storesKind, ...new TextEncoder().encode(peer));
     return this.#put(key, replicaIds, true);

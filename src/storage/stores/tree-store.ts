@@ -1,12 +1,12 @@
 /**
- * The hashes of whole partitions at a time when they were quiet, so that a start does not have to read all records. Engine key:
- * 0x04, partition as two bytes big-endian. Value: a format byte, 8 bytes that name the rules by which records were sorted into
- * trees, the number of trees, and for each tree a bit for every leaf, followed by the hashes of the leaves that are not empty.
+ * Persists the Merkle trees of idle partitions, so that startup doesn't have to read every record. The engine key is 0x04 and the
+ * partition (2 bytes, big-endian). The value is a format byte, an 8-byte digest of the rules that assign records to trees, and the
+ * number of trees. Each tree follows as a bitmap of its nonempty leaves and then their hashes.
  *
- * A stored copy is never out of date, whatever a crash or a loss of power leaves. For that, the caller must keep two rules:
+ * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules:
  *
- * - `put` is called only when everything that the trees count is on stable storage, or is synced earlier in the queue.
- * - `remove` is called before the first write to the partition is queued, and is synced. A later write cannot survive without it.
+ * - Call `put` only when every write that the trees include is durable, or will be synced earlier in the queue.
+ * - Call `remove` before queuing the next write to the partition. The removal is synced, so no later write survives without it.
  */
 
 import { type PartitionId, partitionId } from '../../core/identity.ts';
@@ -21,10 +21,10 @@ export interface TreeStoreDependencies {
   readonly commit: GroupCommit;
 }
 
-/** The stored trees of one partition: one for each replication, in ascending order. */
+/** The stored trees of one partition, in ascending order of replication factor. */
 export interface StoredTrees {
   readonly partition: PartitionId;
-  /** `undefined`: damaged, in another format, or made under other rules. */
+  /** `undefined` if the entry is corrupt, has another format or was built under different rules. */
   readonly trees: readonly PartitionTree[] | undefined;
 }
 
@@ -43,7 +43,7 @@ export class TreeStore {
     this.#deps = deps;
   }
 
-  /** Everything that is stored. `rules`: 8 bytes. Trees that were stored under other rules are left out. Throws EngineError. */
+  /** Yields all stored entries, omitting trees built under rules other than `rules` (8 bytes). Throws EngineError. */
   async *entries(rules: Uint8Array): AsyncIterable<StoredTrees> {
     for await (const [key, value] of this.#deps.engine.entries(allTrees)) {
       const partition = partitionId(((key[1] as number) << 8) | (key[2] as number));
@@ -53,8 +53,7 @@ export class TreeStore {
   }
 
   /**
-   * Brings the trees of a partition to stable storage. One fsync for many costs less than a flush for what is not synced. Rejects
-   * with EngineError.
+   * Durably stores a partition's trees. A shared fsync is cheaper than flushing unsynced writes later. Rejects with EngineError.
    */
   put(partition: PartitionId, trees: readonly PartitionTree[], rules: Uint8Array): Promise<void> {
     const key = engineKeyOf(partition);
@@ -62,12 +61,12 @@ export class TreeStore {
     return this.#deps.commit.write({ kind: 'put', key, value }, { sync: true });
   }
 
-  /** Removes a stored copy, on stable storage. Rejects with EngineError. */
+  /** Durably removes a partition's trees. Rejects with EngineError. */
   remove(partition: PartitionId): Promise<void> {
     return this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(partition) }, { sync: true });
   }
 
-  /** Brings everything that was queued before to stable storage. Rejects with EngineError. */
+  /** Makes all previously queued writes durable. Rejects with EngineError. */
   flush(): Promise<void> {
     return this.#deps.commit.flush();
   }
@@ -102,7 +101,7 @@ function encodeTrees(trees: readonly PartitionTree[], rules: Uint8Array): Uint8A
   return bytes.subarray(0, at);
 }
 
-/** `undefined`: the bytes were not written under these rules and in this format. */
+/** Returns `undefined` unless the bytes have this format and these rules. */
 function decodeTrees(bytes: Uint8Array, rules: Uint8Array): PartitionTree[] | undefined {
   if (bytes.length < headerBytes || bytes[0] !== format) return undefined;
   for (let i = 0; i < rulesBytes; i++) if (bytes[1 + i] !== rules[i]) return undefined;
