@@ -1,6 +1,6 @@
 /**
- * Limits the background work of one node to the rates that its governor sets. There is one throttle for each class of work, with
- * tokens for keys and bytes, first come, first served. How late a timer fires shows how late the event loop runs.
+ * Limits a node's background work to the rates that its governor sets. Each class of work has a FIFO throttle with tokens for keys
+ * and bytes. Event-loop delay is measured by how late a timer fires.
  */
 
 import { ArrivalTime } from '../core/arrival-time.ts';
@@ -12,7 +12,6 @@ import type { Env, Timer } from '../env/env.ts';
 
 export interface BackgroundWorkDependencies {
   readonly env: Env;
-  /** The number of client requests under way. */
   readonly requestsInFlight: () => number;
 }
 
@@ -27,29 +26,25 @@ export interface BackgroundWorkOptions {
   readonly shareMin: number;
 }
 
-/** How one class is doing, for views. */
+/** The status of one class of background work. */
 export interface BackgroundClassView {
   readonly kind: BackgroundClass;
-  /** The part of its full rate that it may use, from 0 to 1. */
+  /** The fraction of its full rate that the class may use. */
   readonly share: number;
   readonly keysPerSecond: number;
   readonly bytesPerSecond: number;
-  /** Takes that wait for tokens. */
+  /** The number of callers waiting for tokens. */
   readonly waiting: number;
-  /** The keys that were granted since the start. */
+  /** The number of keys granted since startup. */
   readonly keysTaken: number;
   readonly bytesTaken: number;
 }
 
-/** How often the load is measured. This is often enough to make way for a burst, and costs nothing. */
+/** The load sampling interval. It's short enough to react to a burst, and its cost is negligible. */
 const measureMs = 100;
-/**
- * Building trees and scanning read the disk in order and write nothing, so a key costs only a small part of what a repaired key
- * costs. Their full rate is this many times that of the other classes.
- */
+/** The rate multiplier for scans and tree rebuilds. They only read sequentially, so a key costs far less than in a repair. */
 const readingFactor = 20;
 
-/** The throttles of one node. */
 export class BackgroundWork implements BackgroundService {
   readonly #deps: BackgroundWorkDependencies;
   readonly #options: BackgroundWorkOptions;
@@ -80,41 +75,39 @@ export class BackgroundWork implements BackgroundService {
     };
   }
 
-  /** Starts measuring. Before that every class has its full rate. */
+  /** Starts measuring load. Until then, every class runs at its full rate. */
   start(): void {
     this.#measuredMs = this.#deps.env.clock.monotonicMs();
     this.#arrival = new ArrivalTime(this.#measuredMs);
     this.#timer = this.#deps.env.timers.every(measureMs, () => this.#measure());
   }
 
-  /** Releases everything that waits, so that it can end. Nothing is limited any more. */
+  /** Removes all limits and releases the waiters, so that they can exit. */
   stop(): void {
     this.#timer?.cancel();
     for (const throttle of Object.values(this.#throttles)) throttle.stop();
   }
 
-  /** The throttle for work of this class. */
   throttle(kind: BackgroundClass): Throttle {
     return this.#throttles[kind];
   }
 
-  /** From 0 (idle) to 1, as the governor sees it. */
+  /** From 0 (idle) to 1. */
   get load(): number {
     return this.#governor.load;
   }
 
-  /** The earliest time at which a message that is read now may have arrived, in monotonic milliseconds. */
+  /** The earliest monotonic time at which a message that is read now could have arrived. */
   get arrivedMs(): number {
     const nowMs = this.#deps.env.clock.monotonicMs();
     return this.#timer === undefined ? nowMs : this.#arrival.earliest(nowMs);
   }
 
-  /** How late the event loop was at the last measurement, in milliseconds. */
   get eventLoopDelayMs(): number {
     return this.#eventLoopDelayMs;
   }
 
-  /** All classes, the most urgent first. */
+  /** Returns the status of all classes, highest priority first. */
   view(): readonly BackgroundClassView[] {
     const { shares } = this.#governor;
     return backgroundClasses.map((kind) => ({ kind, share: shares[kind], ...this.#throttles[kind].view() }));
@@ -145,13 +138,12 @@ interface Waiter {
   readonly go: () => void;
 }
 
-/** The tokens of one class, and the work that waits for them. */
 class ClassThrottle implements Throttle {
   readonly #env: Env;
   readonly #full: { readonly keysPerSecond: number; readonly bytesPerSecond: number };
   readonly #keys: TokenBucket;
   readonly #bytes: TokenBucket;
-  /** At most one for each loop of background work, because each loop waits for one take at a time. */
+  /** Bounded by the number of background loops, because each awaits one `take` at a time. */
   #waiters: Waiter[] = [];
   #timer: Timer | undefined;
   #stopped = false;
@@ -186,8 +178,7 @@ class ClassThrottle implements Throttle {
     const nowMs = this.#env.clock.monotonicMs();
     this.#keys.setRate(share * this.#full.keysPerSecond, nowMs);
     this.#bytes.setRate(share * this.#full.bytesPerSecond, nowMs);
-    // Waits are computed again with the new rate. Otherwise a wait computed at the lowest rate would last long after the load has
-    // gone.
+    // Recompute the wait. One that was computed at the minimum rate could last long after the load has dropped.
     if (this.#waiters.length > 0) this.#serve();
   }
 

@@ -1,7 +1,6 @@
 /**
- * Keeps the clocks of this node's records short. It asks core which epochs may be closed, and whether all members can read such
- * records. A cluster begins to write them only when a clock has become long, so that most clusters can go back to earlier
- * releases.
+ * Compacts the vector clocks of this node's records by closing old epochs. Compacted records need a newer storage format. A cluster
+ * adopts that format only once some clock has grown long, so most clusters can still downgrade.
  */
 
 import { closeEpochs } from '../core/causality/closed-epochs.ts';
@@ -20,11 +19,9 @@ export interface EpochClosingDependencies {
 }
 
 export interface EpochClosingOptions {
-  /** A message arrives within this time or never: see `tombstones.grace_ms`. */
+  /** The longest time that a message can be in flight. See `tombstones.grace_ms`. */
   readonly graceMs: number;
-  /**
-   * Epochs are closed in clocks with at least this many entries. Only then is it worth a new storage format and an extra write.
-   */
+  /** The minimum number of entries at which compacting a clock is worth a new storage format and an extra write. */
   readonly longClock: number;
 }
 
@@ -44,46 +41,43 @@ export class EpochClosing {
     this.#history = new CompleteHistory(options);
   }
 
-  /** Whether there is a long clock that could be shortened if records with closed epochs might be written. */
+  /** True if a long clock could be compacted once the newer storage format is enabled. */
   get isFormatWanted(): boolean {
     return this.#isWanted;
   }
 
-  /** Calls back when `isFormatWanted` becomes true. */
+  /** Sets the listener that is called when `isFormatWanted` becomes true. */
   onFormatWanted(listener: () => void): void {
     this.#onWanted = listener;
   }
 
-  /** What this node tells about its store in a comparison. */
+  /** The store state that this node reports in an exchange. */
   get ownStore(): ToldStore {
     const { identity, hints } = this.#deps;
     const { replica, newest } = identity.epochs;
     return { replica, newestEpoch: newest.epoch, keepsHints: hints.bytes > 0 };
   }
 
-  /** Whether a peer has to be compared with although it shares nothing with this node. */
+  /** Whether compaction needs an exchange with the peer, even if they share no partitions. */
   waitsFor(peer: NodeId): boolean {
     const { layout, identity } = this.#deps;
     return layout.step === undefined && this.#history.waitsFor(peer, identity.running.now());
   }
 
-  /** Everything that is shared with the peer was compared in a round that began at this time. */
+  /** Records a successful round of exchanges that covered all data shared with the peer. */
   compared(peer: NodeId, startedAtMs: number, store: ToldStore): void {
-    // An earlier release does not tell which store it has.
+    // Older releases don't report their store.
     if (store.replica === 0 || this.#deps.layout.step !== undefined) return;
     this.#history.compared(peer, startedAtMs, store);
     this.#advance();
   }
 
-  /**
-   * Starts from the beginning. Another cluster map may bring keys whose history is not known here, and a damaged record may have
-   * lost a part of its own.
-   */
+  /** Resets the known history. A new cluster map may bring keys with unknown history, and a corrupt record may have lost some. */
   beginAnew(): void {
     this.#history = new CompleteHistory(this.#options);
   }
 
-  /** Whether to try closing the epochs of a record that was read from disk. This shortens the clocks of keys that get no writes. */
+  /** Whether to try compacting a record that was read from disk. This shortens the clocks of keys that get no writes. */
   shouldClose(recordKey: Uint8Array, record: Uint8Array): boolean {
     const { layout } = this.#deps;
     // The second byte is the number of clock entries, if there are fewer than 128.
@@ -94,7 +88,7 @@ export class EpochClosing {
     return layout.replicasOf(recordKey)?.includes(layout.self.id) === true;
   }
 
-  /** Returns the record with a shorter clock, if its own is long and may be shortened now. Otherwise returns the same object. */
+  /** Compacts the record's clock if it's long and can be compacted now. Otherwise returns the same object. */
   close(record: VersionedRecord): VersionedRecord {
     return record.clock.length < this.#options.longClock ? record : this.#shorten(record);
   }
@@ -102,7 +96,7 @@ export class EpochClosing {
   #shorten(record: VersionedRecord): VersionedRecord {
     const { layout, identity } = this.#deps;
     if (layout.step !== undefined) return record;
-    // Without peers, nobody else triggers the next step.
+    // Without peers, no exchange triggers the next step.
     if (layout.others.length === 0) this.#advance();
     const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
     if (closed === record || identity.writtenFormat >= closedEpochsFormat) return closed;
@@ -110,7 +104,7 @@ export class EpochClosing {
     return record;
   }
 
-  /** There is a long clock that could be shortened, here or on another node. */
+  /** Requests the newer storage format, because this node or a peer has a clock that could be compacted. */
   wantFormat(): void {
     if (this.#isWanted) return;
     this.#isWanted = true;

@@ -1,53 +1,44 @@
-/**
- * Long-running work that an operator starts, and what is remembered of it: a limited number of operations, in memory, until the
- * process ends. The work itself is passed in as a function. Here it gets a name, a state, and an end.
- */
+/** Runs and tracks long-running operations that an operator starts. A limited history is kept in memory. */
 
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import { RateLimiter } from '../env/rate-limiter.ts';
 
-/** The state of an operation. */
 export type OperationState = 'running' | 'done' | 'failed' | 'cancelled';
 
-/** The state of an operation at one moment. */
+/** A snapshot of an operation. */
 export interface OperationView {
   readonly id: string;
   readonly kind: string;
   readonly state: OperationState;
   /** 0 to 1. */
   readonly progress: number;
-  /** Microseconds since 1970. */
+  /** Microseconds since the Unix epoch. */
   readonly startedAtMicros: number;
   readonly finishedAtMicros: number | undefined;
   readonly counters: Readonly<Record<string, number>>;
-  /** Why it failed. `undefined`: it did not. */
   readonly error: string | undefined;
-  /** A sentence about what the operation is doing. */
+  /** A human-readable description of the current step. */
   readonly detail: string;
   readonly scope: OperationScope;
 }
 
-/** What an operation works on. */
 export interface OperationScope {
-  /** The operation changes nothing. */
   readonly dryRun: boolean;
-  /** `undefined`: all. */
+  /** `undefined` means all buckets. */
   readonly bucket: string | undefined;
 }
 
 const everything: OperationScope = { dryRun: false, bucket: undefined };
 
-/** What the work of an operation can report and ask. */
+/** The context passed to an operation's work function. */
 export interface OperationRun {
   /** Aborted when the operation is canceled or the node stops. */
   readonly signal: AbortSignal;
-  /** Reports the progress. */
   readonly report: (progress: number, detail: string, counters: Readonly<Record<string, number>>) => void;
 }
 
-/** The result of starting an operation. */
 export type Started =
   | { readonly kind: 'started'; readonly operation: OperationView }
   /** An operation of this kind is already running. */
@@ -59,24 +50,24 @@ interface Operation {
   ended: Promise<void>;
 }
 
-/** The most operations that are remembered, including those that run. */
+/** The maximum number of operations kept, including running ones. */
 const rememberedMax = 100;
 
 export class Operations implements Pick<BackgroundService, 'stop'> {
   readonly #env: Env;
   readonly #onError: (error: unknown) => void;
-  /** In the order of their starts. */
+  /** In start order. */
   readonly #operations = new Map<string, Operation>();
   #count = 0;
   #stopped = false;
 
-  /** `onError`: also called with the error that made an operation fail. */
+  /** `onError` receives the error of each failed operation. */
   constructor(env: Env, onError: (error: unknown) => void) {
     this.#env = env;
     this.#onError = onError;
   }
 
-  /** Whether the node is stopping. Then nothing new begins, and watches should end. */
+  /** True if the node is stopping. New operations are canceled immediately, and watches should end. */
   get isStopped(): boolean {
     return this.#stopped;
   }
@@ -124,14 +115,14 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     return [...this.#operations.values()].map(({ view }) => view).reverse();
   }
 
-  /** Asks an operation to stop. It is `cancelled` when it has stopped. `undefined`: there is no such operation. */
+  /** Signals an operation to stop. Its state becomes `cancelled` once it has stopped. Returns `undefined` for an unknown ID. */
   cancel(id: string): OperationView | undefined {
     const operation = this.#operations.get(id);
     operation?.controller.abort();
     return operation?.view;
   }
 
-  /** Cancels all, and resolves when they have ended. */
+  /** Cancels all operations and waits for them to end. */
   async stop(): Promise<void> {
     this.#stopped = true;
     for (const operation of this.#operations.values()) operation.controller.abort();

@@ -1,7 +1,4 @@
-/**
- * A repair that an operator starts: one comparison with every peer for every replication, now. With `dryRun` it only counts
- * differences.
- */
+/** An operator-initiated repair: one exchange with every peer for every replication factor. A dry run only counts differences. */
 
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';
@@ -11,23 +8,23 @@ import { type ExchangeCounts, noCounts } from './anti-entropy/exchange-run.ts';
 import { type OperationRun, slowerThrottle } from './operations.ts';
 
 export interface RepairRequest {
-  /** `undefined`: all. */
+  /** `undefined` means all buckets. */
   readonly bucket: string | undefined;
-  /** The owner class of that bucket. Other classes are skipped. `undefined`: all. */
+  /** The owner class of `bucket`. If set, other classes are skipped. */
   readonly ownerClass: number | undefined;
   readonly dryRun: boolean;
-  /** `undefined`: the same rate as the node's own comparisons. */
+  /** Defaults to the rate of scheduled exchanges. */
   readonly bytesPerSecondMax: number | undefined;
 }
 
 export interface RepairDependencies {
   readonly env: Env;
   readonly antiEntropy: Pick<AntiEntropy, 'pairs' | 'compare'>;
-  /** The throttle of the node's own comparisons. */
+  /** The throttle of scheduled exchanges. */
   readonly throttle: Throttle;
 }
 
-/** What a repair has done, by the names that `LongRunning.counters` promises. */
+/** The counters of a repair, named as documented in `LongRunning.counters`. */
 interface RepairCounters extends Record<string, number> {
   partitions_compared: number;
   keys_differing: number;
@@ -37,13 +34,13 @@ interface RepairCounters extends Record<string, number> {
   peers_skipped: number;
 }
 
-/** How often the progress of a long comparison is reported. */
+/** The progress reporting interval. */
 const reportMs = 200;
-/** The trees of a node that has just started are complete soon. */
+/** How long to wait for a node that has just started to build its trees. */
 const readyWaitMs = 30_000;
 const readyPauseMs = 200;
 
-/** Carries out a repair. Rejects with EngineError if this node's disk fails. */
+/** Runs a repair. Rejects with EngineError if the local disk fails. */
 export async function runRepair(
   { env, antiEntropy, throttle }: RepairDependencies,
   request: RepairRequest,

@@ -1,7 +1,7 @@
 /**
- * Keeps a durable hint for every home that a write did not reach, and for homes for which this node stands in (Dynamo, section
- * 4.6). Nobody waits for the first kind, so the hints on their way to the disk are limited. Beyond the limit a hint is dropped
- * and counted, and anti-entropy repairs the home.
+ * Stores hints for replicas that missed a write, and for replicas that this node is a fallback for (Dynamo, section 4.6). No client
+ * waits for the first kind, so their pending bytes are limited. Excess hints are dropped and counted, and anti-entropy repairs the
+ * replica.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -20,24 +20,22 @@ import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 /** Why a hint is dropped. Anti-entropy then has to repair its target. */
 export type DroppedHint =
-  /** The limit for the bytes of hints is reached. */
+  /** The hint store has reached its size limit. */
   | 'full'
   /** Too many hints are already waiting for the disk. */
   | 'too-many-waiting'
-  /** The hint has waited longer than hints may. */
+  /** The hint has exceeded the maximum age. */
   | 'too-old'
-  /** The target has collected deletions that may be newer. */
+  /** The target has collected tombstones that may be newer than the hint. */
   | 'outdated'
   /** The bucket no longer exists. */
   | 'no-bucket';
 
-/** A key and the bucket it is in. */
 export interface HintedKey {
   readonly recordKey: Uint8Array;
   readonly bucket: Pick<Bucket, 'conflictPolicy'>;
 }
 
-/** What hinted handoff knows about other nodes. */
 export interface HintTargets {
   isUp(node: NodeId): boolean;
   /** The newest known durable watermark of a node's store, or 0 if none is known. */
@@ -53,7 +51,7 @@ export interface HintKeeperDependencies {
 }
 
 export interface HintKeeperOptions {
-  /** The maximum bytes of hints that nobody waits for and that are on their way to the disk. */
+  /** The maximum total size of background hints that are waiting for the disk. */
   readonly bytesWaitingMax: number;
 }
 
@@ -68,8 +66,7 @@ export class HintKeeper {
   }
 
   /**
-   * Keeps in the background what a home missed. `sync`: on stable storage. Otherwise the hint survives only the end of the
-   * process.
+   * Stores a hint in the background for a replica that missed a write. Without `sync`, it survives a crash but not a power loss.
    */
   missed(target: NodeId, { recordKey, bucket }: HintedKey, record: Uint8Array, sync: boolean): void {
     const { hints, peers, log } = this.#deps;
@@ -108,7 +105,7 @@ export class HintKeeper {
     if (!layout.isMember(target)) throw new MalformedError(`${JSON.stringify(name)} is not a member`);
     const bucket = layout.bucketOf(key);
     if (bucket === undefined) throw new MalformedError('the record key names an unknown bucket');
-    // A record that cannot be decoded would wait here until its target refused it.
+    // Validate the record now. Otherwise a malformed hint would stay here until its target rejected it.
     decodeRecord(record, crc32);
     if (isLeaving(layout.map, layout.self.id)) return { $case: 'hintKept', value: { stored: false } };
     const { kind } = await hints.keep(target, key, record, {

@@ -1,11 +1,11 @@
 /**
- * Delivers hints to the replicas for which they were kept, as soon as those are up. A delivery is an ordinary merge, the oldest
- * hint first, and a hint is removed only when its target has confirmed it on stable storage (Dynamo, section 4.6). The rate and
- * the number of hints under way are limited for each target, because all peers deliver at the same time when a node comes back.
+ * Replays hints, oldest first, once their target is up (Dynamo, section 4.6). Each hint is sent as an ordinary merge, and is
+ * removed only after the target has made it durable. The rate and the in-flight hints are limited per target, because all peers
+ * replay at once when a node returns.
  *
- * If the target is no longer a home of the key, the hint goes to the homes. A hint that has waited too long is dropped, because
- * by then anti-entropy is safer: the store of the target may have collected deletions since. Hints that a client was told count
- * are not dropped, because they may be the only copy.
+ * If the target is no longer a replica of the key, the hint goes to the current replicas. Old hints are dropped in favor of
+ * anti-entropy, because the target may have collected tombstones since. Hints that counted toward an acknowledged write never
+ * expire, because they may be the only copy.
  */
 
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
@@ -62,48 +62,48 @@ export interface HintReplayDependencies {
 }
 
 /**
- * The result of a delivery. `confirmed`: the record is on the target's stable storage. `refused`: the target takes other hints,
- * but its record of this key is damaged and waits for a repair. `outdated`: the target has collected deletions that may be newer.
- * `unreachable`: there was no answer.
+ * The result of sending a hint. `confirmed`: the record is durable on the target. `refused`: the target's record of this key is
+ * corrupt and awaits repair, but other hints may succeed. `outdated`: the target has collected tombstones that may be newer.
+ * `unreachable`: there was no response.
  */
 export type HintDelivery = 'confirmed' | 'refused' | 'outdated' | 'unreachable';
 
 export interface HintReplayOptions {
   /** How often targets with hints are checked. */
   readonly intervalMs: number;
-  /** The bytes a second that one target gets. */
+  /** The rate limit per target. */
   readonly bytesPerSecond: number;
-  /** The most hints on their way to one target. */
+  /** The maximum number of in-flight hints per target. */
   readonly inFlightMax: number;
-  /** The maximum size of those hints. A single larger hint is still sent, alone. */
+  /** The maximum total size of those hints. A single larger hint is sent alone. */
   readonly bytesInFlightMax: number;
-  /** Hints that have waited longer than this are dropped, in milliseconds. */
+  /** The age at which hints are dropped. */
   readonly ageMsMax: number;
-  /** How long after a change of the cluster map a write that began before it may still leave a hint, in milliseconds. */
+  /** How long after a cluster map change a write that started under the old map may still store a hint. */
   readonly writesEndMs: number;
 }
 
-/** A disk may be slow. A hint that times out is sent again in the next run. */
+/** Allows for a slow disk. A hint that times out is resent in the next run. */
 const timeoutMs = 5_000;
-/** The number of places in the order of age that are read at once. */
+/** The number of entries read from the age index at once. */
 const pageSize = 128;
-/** Hints that are too old are searched for this many times during the life of a hint. */
+/** The number of expiry sweeps per `ageMsMax`. */
 const sweepsPerLife = 20;
 const sweepMsMin = 1_000;
 const sweepMsMax = 60_000;
-/** How often to report that hints were dropped which count. */
+/** How often to log dropped hints that counted toward acknowledged writes. */
 const tellMs = 60_000;
 
-/** One target while it gets its hints. */
+/** The state of one replay to one target. */
 interface Run {
   inFlight: number;
   bytesInFlight: number;
   count: number;
   confirmed: number;
   refused: number;
-  /** Begins nothing more, because the target has become unreachable or the replay is ending. */
+  /** True if no more hints may be sent, because the target is unreachable or the replay is stopping. */
   ended: boolean;
-  /** Called whenever a hint is no longer on its way. */
+  /** Called whenever an in-flight hint completes. */
   onLanded: () => void;
 }
 
@@ -114,9 +114,9 @@ export class HintReplay implements BackgroundService {
   readonly #rates = new Map<NodeId, TokenBucket>();
   readonly #rejecting: RejectingTargets;
   readonly #strays: MisplacedHints;
-  /** For each target, the place in the order of age up to which only hints are left that never become too old. */
+  /** For each target, the position in the age index up to which all remaining hints are exempt from expiry. */
   readonly #swept = new Map<NodeId, HintOrder>();
-  /** Dropped hints that counted and have not been reported yet. */
+  /** For each target, the number of dropped hints for acknowledged writes that haven't been logged yet. */
   readonly #countedDropped = new Map<NodeId, number>();
   readonly #tasks: TaskGroup;
   #confirmed = 0;
@@ -137,17 +137,17 @@ export class HintReplay implements BackgroundService {
     this.#tasks.every(tellMs, () => this.#tellCountedDropped());
   }
 
-  /** Hints that their targets have confirmed, since the start. */
+  /** The number of hints that targets have confirmed since startup. */
   get delivered(): number {
     return this.#confirmed;
   }
 
-  /** How long none of a target's hints was taken while some were refused, in milliseconds. */
+  /** Returns how long the target has been rejecting hints without accepting any. */
   rejectedMs(target: NodeId): number {
     return this.#rejecting.rejectedMs(target);
   }
 
-  /** Begins nothing more. Resolves when the hints under way have been confirmed or given up. Then the store may be closed. */
+  /** Stops replaying, and resolves once all in-flight hints have completed. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
     this.#tellCountedDropped();
@@ -163,7 +163,7 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /** `isUp`: delivers all hints. Otherwise only those that now belong to other nodes. */
+  /** Replays all of the target's hints if `isUp`, and otherwise only those whose keys have moved to other nodes. */
   async #replay(target: NodeId, isUp: boolean): Promise<void> {
     const run: Run = {
       inFlight: 0,
@@ -186,7 +186,7 @@ export class HintReplay implements BackgroundService {
         await this.#admitted(target, hint, run);
         if (run.ended || this.#tasks.signal.aborted) break;
         this.#sendCurrent(target, hint.recordKey, isUp, run);
-        // Rare path, safe: the rest is delivered at the next look.
+        // Fault injection. This is safe because the next run sends the remaining hints.
         if (this.#deps.env.rarePath('hint-batch-of-one')) break;
       }
     } finally {
@@ -208,7 +208,7 @@ export class HintReplay implements BackgroundService {
     return owners && hintReceivers(owners, lostTargets(layout.map, layout.self.id));
   }
 
-  /** The hints of a target, oldest first: all of them, or those after a place. */
+  /** Yields a target's hints, oldest first, starting after `from` if given. */
   async *#hintsOf(target: NodeId, from?: HintOrder): AsyncIterable<Hint> {
     const { hints } = this.#deps;
     let after = from;
@@ -224,7 +224,7 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /** Resolves when the hint may be sent: the throttle has tokens for it, and not too many hints are under way. */
+  /** Waits until the rate limits and the in-flight limits allow the hint to be sent. */
   async #admitted(target: NodeId, hint: Hint, run: Run): Promise<void> {
     const { env, throttle } = this.#deps;
     const { bytesPerSecond, inFlightMax, bytesInFlightMax } = this.#options;
@@ -244,10 +244,7 @@ export class HintReplay implements BackgroundService {
     await throttle.take(1, bytes);
   }
 
-  /**
-   * Sends a hint whose turn has come, as it is now. While it waited, its key may have got other owners. Or it was dropped with its
-   * bucket, and there may be a new bucket of that name.
-   */
+  /** Rereads a hint and sends it. While it waited, its key may have moved, or its bucket may have been deleted and recreated. */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
     const replicas = this.#receiversOf(recordKey);
@@ -257,7 +254,7 @@ export class HintReplay implements BackgroundService {
     this.#send(target, { ...hint, recordKey }, isReplica ? undefined : replicas, run);
   }
 
-  /** `homes`: who gets the hint if the target is no longer a home of the key. */
+  /** `replicas` receive the hint instead of the target if the target is no longer a replica of the key. */
   #send(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined, run: Run): void {
     const bytes = bytesOf(hint);
     run.inFlight++;
@@ -278,7 +275,7 @@ export class HintReplay implements BackgroundService {
   async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {
     const { hints, peers, layout } = this.#deps;
     const { recordKey, record } = hint;
-    // Read now, because there may be another map when the hint has been marked as sent.
+    // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
     // If the map says that no hint contains one of these writes, this store was rolled back and has sent the hint before.
     const isUnsent =
@@ -286,9 +283,9 @@ export class HintReplay implements BackgroundService {
       !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
         isSettled(layout.map.settled, actor),
       );
-    // The hint has marks for its target only, so it should reach a home at the first attempt.
+    // The hint stores a watermark only for its original target, so save its first attempt until a replica is up.
     if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
-    // For a hint that was sent before, the mark is that of another store.
+    // If the hint was sent before, its watermark belongs to another store and can't be used.
     const marked = replicas?.map((replica) => ({
       home: replica,
       receiverMark: isUnsent ? peers.storedMarkOf(replica) : 0,
@@ -303,7 +300,7 @@ export class HintReplay implements BackgroundService {
         this.#merge(replica, { ...hint, receiverMark }, mapNumber),
       ),
     );
-    // If one home has taken the hint, nothing is lost.
+    // `confirmed` outranks `outdated`, because the write is safe if any replica has accepted it.
     const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
     return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';
   }
@@ -326,8 +323,8 @@ export class HintReplay implements BackgroundService {
   }
 
   /**
-   * A write that only this store knows cannot have been deleted by anybody, however long it has waited here. From now on it can
-   * be. That applies to its hints for all targets, because the first receiver may pass it on.
+   * Marks a hint as sent. A write that only this store knows can't have been deleted, however old it is, but that changes once it's
+   * sent. The key's hints for all targets are marked, because the first receiver may forward the write.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
     const { hints, peers } = this.#deps;
@@ -348,12 +345,12 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     switch (delivery) {
       case 'unreachable':
-        // The homes of a stray hint may be unreachable one by one, and the other strays belong to other nodes.
+        // Misplaced hints go to different replicas, so one unreachable replica shouldn't end the run.
         if (isOwn) run.ended = true;
         else this.#strays.leave(target);
         return;
       case 'refused': {
-        // The hint stays, and does not hold back those after it.
+        // Keep the hint, and continue with the later ones.
         run.refused++;
         if (!isOwn) this.#strays.leave(target);
         // The target rejects the hint until the key is repaired, and no read may ever trigger that repair.
@@ -367,18 +364,15 @@ export class HintReplay implements BackgroundService {
       case 'confirmed':
         this.#confirmed++;
         run.confirmed++;
-        // Rare path, safe: the hint is merged once more, as after a power failure before its removal is on the disk.
+        // Fault injection. This is safe because a power loss before the removal is durable also causes a second delivery.
         if (env.rarePath('hint-delivered-twice')) return;
-        // False means that something was merged into the hint. It is delivered again at the next look.
+        // The removal fails if a newer write was merged into the hint. The next run sends it again.
         if (await hints.remove(target, recordKey, record)) run.count++;
         else if (!isOwn) this.#strays.leave(target);
     }
   }
 
-  /**
-   * Drops hints that have waited too long. If the wall clock was set back they live longer, and if it was set forward they live
-   * shorter.
-   */
+  /** Drops expired hints. Expiry uses the wall clock, so a clock jump lengthens or shortens their lifetime. */
   async #sweep(): Promise<void> {
     const { hints, env } = this.#deps;
     const oldestMicros = env.clock.wallMicros() - this.#options.ageMsMax * 1_000;
@@ -386,17 +380,14 @@ export class HintReplay implements BackgroundService {
     for (const target of [...hints.targets().keys()]) await this.#sweepTarget(target, oldestMicros);
   }
 
-  /**
-   * Places that were passed are not read again. Everything that is kept later comes after them, unless the clock was set back
-   * that far.
-   */
+  /** Resumes where the last sweep ended. Newer hints sort after that position, unless the clock has jumped back past it. */
   async #sweepTarget(target: NodeId, oldestMicros: number): Promise<void> {
     let passed = this.#swept.get(target);
     if (passed !== undefined && passed.keptAtMicros >= oldestMicros) passed = undefined;
     let allGone = true;
     for await (const hint of this.#hintsOf(target, passed)) {
       if (hint.keptAtMicros >= oldestMicros) break;
-      // If something was merged into the hint meanwhile, it stays where it is and is checked again.
+      // If a write was merged into the hint concurrently, the hint stays and must be checked again.
       if (!hint.counted && !(await this.#drop(target, hint, 'too-old'))) allGone = false;
       if (allGone) passed = { keptAtMicros: hint.keptAtMicros, recordKey: hint.recordKey };
     }
@@ -404,7 +395,7 @@ export class HintReplay implements BackgroundService {
     else this.#swept.set(target, passed);
   }
 
-  /** False: the hint is gone, or something was merged into it and it stays. */
+  /** Returns false if the hint is already gone, or if it stays because a write was merged into it. */
   async #drop(target: NodeId, { recordKey, record, counted }: Hint, why: DroppedHint): Promise<boolean> {
     const removed = await this.#deps.hints.remove(target, recordKey, record);
     if (!removed) return false;
@@ -417,13 +408,13 @@ export class HintReplay implements BackgroundService {
     for (const [target, count] of this.#countedDropped) {
       this.#deps.log.warn(
         { peer: target, count },
-        `${count} hints for ${target} that writes had counted were dropped: if no other node has these writes, they are lost`,
+        `dropped ${count} hints for ${target} that counted toward acknowledged writes: if no other node has these writes, they are lost`,
       );
     }
     this.#countedDropped.clear();
   }
 
-  /** Resolves when the condition holds. It is checked whenever a hint is no longer under way. */
+  /** Waits until the condition holds, rechecking it whenever an in-flight hint completes. */
   async #landed(run: Run, condition: () => boolean): Promise<void> {
     while (!condition()) {
       await new Promise<void>((resolve) => {

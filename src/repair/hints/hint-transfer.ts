@@ -1,7 +1,7 @@
 /**
- * Decides which hints a change of owners has to wait for: those that a client was told count, because they may be the only copy
- * of a write. If such a hint was kept for a former owner, the next owners may refuse it later, and a node that leaves the cluster
- * would take it along. `HintReplay` delivers them.
+ * Decides which hints a membership change must wait for: those that counted toward an acknowledged write, because they may be its
+ * only copy. After the change, the new replicas might reject a hint that was meant for a former replica, and a departing node would
+ * take its hints with it. `HintReplay` delivers them.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -21,20 +21,17 @@ export interface HintTransferDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange'>;
 }
 
-/**
- * Hints that are refused for this long are no longer waited for. The usual reason is a damaged record, which is repaired within
- * seconds.
- */
+/** How long the change waits for rejected hints. The usual cause is a corrupt record, which is repaired within seconds. */
 const rejectedMsMax = 60_000;
 const pageSize = 128;
 
 export class HintTransfer {
   readonly #deps: HintTransferDependencies;
-  /** For each target, the place in the order of age up to which no hint is due. */
+  /** For each target, the position in the age index up to which no hint blocks the change. */
   readonly #passed = new Map<NodeId, HintOrder>();
-  /** For each target, the age of the oldest hint that has begun to count since its hints were last checked. */
+  /** For each target, the timestamp of the oldest hint that has become `counted` since the last check. */
   readonly #counted = new Map<NodeId, number>();
-  /** When the waiting began under the present map. */
+  /** When the wait began under the current map. */
   #sinceMicros: number | undefined;
   readonly #givenUp = new Set<NodeId>();
 
@@ -46,14 +43,13 @@ export class HintTransfer {
     });
   }
 
-  /** Under another map, other hints are due. */
   #layoutChanged(): void {
     this.#passed.clear();
     this.#givenUp.clear();
     this.#sinceMicros = undefined;
   }
 
-  /** Returns a target with hints that are due. Rejects with EngineError. */
+  /** Returns a target whose hints block the change, if any. Rejects with EngineError. */
   async waitsFor(signal: AbortSignal): Promise<NodeId | undefined> {
     const { hints, replay, env, log, layout } = this.#deps;
     this.#sinceMicros ??= env.clock.wallMicros();
@@ -93,7 +89,7 @@ export class HintTransfer {
     return owners !== undefined && blocksChange(layout.map, layout.self.id, owners);
   }
 
-  /** Hints that were skipped may count now. */
+  /** Rewinds the scan to cover skipped hints that have since become `counted`. */
   #goBack(target: NodeId): void {
     const keptAtMicros = this.#counted.get(target);
     this.#counted.delete(target);

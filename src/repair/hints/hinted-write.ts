@@ -1,11 +1,10 @@
 /**
- * Writes at level ANY, or with sloppy hand-off, while no home replica is up. This node makes the version itself, under an epoch
- * of its own, and keeps it as a durable hint for every home. The hints are merged into the homes when they are back (Dynamo,
- * section 4.6).
+ * Executes writes at ANY or with sloppy handoff when none of the key's replicas is up. This node assigns the dot under its own
+ * epoch, and stores the version as a durable hint for every replica (Dynamo, section 4.6).
  *
- * The actor of the dot is this node's data store, which is not a replica of the key. Its hints are all that it remembers of its
- * own dots, and each of them may be gone (delivered, or there was no room). So it continues an epoch only while every target has
- * the same latest hint and all of it was made here. Otherwise it opens a new epoch. The price is a longer clock.
+ * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any of them may be
+ * missing, because it was delivered or didn't fit. The node therefore continues an epoch only if all targets have the same hint and
+ * it created that entire hint. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -35,9 +34,9 @@ export interface HintedWriterDependencies {
 }
 
 export interface HintedWriterOptions {
-  /** The largest record in bytes, as on a replica. A hint that cannot be sent to any peer would block those after it. */
+  /** The same record size limit as on a replica. A hint that is too large to send would block later hints. */
   readonly recordBytesMax: number;
-  /** As at a replica. */
+  /** The same limit as on a replica. */
   readonly membersMax: number;
 }
 
@@ -49,7 +48,7 @@ interface WrittenKey {
 export class HintedWriter {
   readonly #deps: HintedWriterDependencies;
   readonly #options: HintedWriterOptions;
-  /** Writes are made one at a time, because this path is used only while every home of a key is down. */
+  /** Serializes writes. That's acceptable because this path runs only while all replicas of a key are down. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(dependencies: HintedWriterDependencies, options: HintedWriterOptions) {
@@ -58,8 +57,8 @@ export class HintedWriter {
   }
 
   /**
-   * Resolves when the hint is on stable storage for every target that has room for it. `mayBegin` is asked when it is this
-   * write's turn. It returns false if nobody waits for the write any more.
+   * Resolves once the hint is durable for every target that has room. `mayBegin` is called when the write reaches the front of the
+   * queue, and returns false if the client has stopped waiting.
    */
   write(
     key: WrittenKey,
@@ -93,8 +92,7 @@ export class HintedWriter {
         },
         nowMicros: env.clock.wallMicros(),
         tick: (after) => clock.tick(after),
-        // No home is there to say which writes the closed epochs of the context stand for. A version that does not name them
-        // would not replace them.
+        // No replica is available to expand the context's compacted epochs, so the version must name them to replace their writes.
         needsClosed: true,
         membersMax: this.#options.membersMax,
       });
@@ -103,7 +101,7 @@ export class HintedWriter {
       const before = local === undefined ? 0 : encodedLength(local);
       const why = exceedsBounds(decision.record, bytes.length, before, this.#options.recordBytesMax);
       if (decision.kind === 'write' && why !== undefined) return { kind: 'refused', why, record: local };
-      // After this, a failure leaves open what was stored.
+      // From here on, a failure leaves the write's outcome unknown.
       begun = true;
       const outcomes = await Promise.all(targets.map((target) => this.#keep(target, key, bytes, unsent)));
       const hinted = outcomes.filter((outcome) => outcome.kind === 'stored').length;
@@ -134,8 +132,8 @@ export class HintedWriter {
   }
 
   /**
-   * What this node's hints for the key know together. `complete`: every target has a hint, they are all the same, and this node
-   * made all of it. Hints that another node asked for may lack writes that this node made.
+   * Merges this node's hints for the key. `complete` is true if all targets have the same hint and this node created all of it.
+   * Hints stored for other nodes may lack this node's own writes.
    */
   #known(
     key: WrittenKey,
@@ -143,7 +141,7 @@ export class HintedWriter {
   ): {
     readonly record: VersionedRecord | undefined;
     readonly complete: boolean;
-    /** No part of the record has been sent to anybody. */
+    /** True if no part of the record has been sent to another node. */
     readonly unsent: boolean;
   } {
     const hints = targets.map((target) => this.#deps.hints.get(target, key.recordKey));

@@ -1,9 +1,9 @@
 /**
- * Decides when the hints for a target that is away are searched for strays: those whose keys other nodes own now.
+ * Decides when to scan an unavailable target's hints for misplaced ones, whose keys have moved to other nodes.
  *
- * The homes of a key change only with the cluster map. So the hints of a member are searched until none is left for others, and
- * no write that began under an earlier map can leave another one. Those of a lost member are searched again and again, because a
- * change of members waits for hints that arrive meanwhile.
+ * Keys move only when the cluster map changes. A member's hints are therefore scanned until no misplaced hint remains and all
+ * writes from earlier maps have ended. A lost member's hints are scanned continually, because the membership change also waits for
+ * new hints.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -16,41 +16,40 @@ export interface MisplacedHintsDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'isMember' | 'onChange'>;
 }
 
-/** How often to search if there may be more strays. */
+/** The scan interval while more misplaced hints may exist. */
 const misplacedMs = 30_000;
-/** The same for a target that was declared lost. */
+/** The scan interval for a target that was declared lost. */
 const lostMs = 2_000;
 
 export class MisplacedHints {
   readonly #deps: MisplacedHintsDependencies;
   readonly #writesEndMs: number;
-  /** When the hints of each target were last searched. */
   readonly #searchedMs = new Map<NodeId, number>();
-  /** Targets with strays that could not be delivered to a home. */
+  /** Targets with misplaced hints that couldn't be delivered. */
   readonly #left = new Set<NodeId>();
-  /** When the last write has ended that began under an earlier map. */
+  /** The time by which all writes that started under an earlier map have ended. */
   #settledMs = Number.NEGATIVE_INFINITY;
 
-  /** `writesEndMs`: how long after a new map a write that began before it may still leave a hint. */
+  /** `writesEndMs` is how long after a map change an earlier write may still store a hint. */
   constructor(dependencies: MisplacedHintsDependencies, writesEndMs: number) {
     this.#deps = dependencies;
     this.#writesEndMs = writesEndMs;
     dependencies.layout.onChange(() => this.#layoutChanged());
   }
 
-  /** Keys may have other homes now, so all hints are searched again. */
+  /** Forces a rescan of all hints, because keys may have moved. */
   #layoutChanged(): void {
     this.#searchedMs.clear();
     this.#left.clear();
     this.#settledMs = this.#deps.env.clock.monotonicMs() + this.#writesEndMs;
   }
 
-  /** A stray of this target stays for now. */
+  /** Records that one of the target's misplaced hints is still undelivered. */
   leave(target: NodeId): void {
     this.#left.add(target);
   }
 
-  /** Whether to search now. If so, the caller does. */
+  /** Whether to scan the target's hints now. If this returns true, the caller must scan them. */
   begin(target: NodeId): boolean {
     const { env, layout } = this.#deps;
     const nowMs = env.clock.monotonicMs();

@@ -1,6 +1,6 @@
 /**
- * Targets that have refused hints and taken none since. They are left alone for longer and longer, and a change of members stops
- * waiting for their hints after a while.
+ * Tracks targets that have rejected hints and accepted none since. Replay backs off from them, and a membership change eventually
+ * stops waiting for their hints.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -15,22 +15,21 @@ export interface RejectingTargetsDependencies {
   readonly peers: Pick<HintTargets, 'isUp'>;
 }
 
-/** How many hints of a target were confirmed and refused in one run. */
+/** The number of hints that were confirmed and rejected in one replay. */
 export interface RunResult {
   readonly confirmed: number;
   readonly refused: number;
-  /** Whether the target was up. Otherwise only other nodes were asked, for keys that they own now. */
+  /** False if the target was down, so that only misplaced hints were sent, to other nodes. */
   readonly isUp: boolean;
 }
 
-/** The pauses between attempts grow up to this. */
 const pauseMsMax = 30_000;
 
 export class RejectingTargets {
   readonly #deps: RejectingTargetsDependencies;
   readonly #firstPauseMs: number;
   readonly #pauses = new Map<NodeId, { readonly backoff: Backoff; readonly untilMs: number }>();
-  /** Since when all hints of a target have been refused, and whether it was up the last time. */
+  /** When each target started rejecting all hints, and whether it was up during the last replay. */
   readonly #rejected = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
 
   /** The first pause is twice `intervalMs`. */
@@ -39,27 +38,26 @@ export class RejectingTargets {
     this.#firstPauseMs = 2 * intervalMs;
   }
 
-  /** Whether a target has to be left alone for now. */
   isPaused(target: NodeId): boolean {
     const pause = this.#pauses.get(target);
     return pause !== undefined && this.#deps.env.clock.monotonicMs() < pause.untilMs;
   }
 
-  /** How long none of a target's hints was taken while some were refused, in milliseconds. */
+  /** Returns how long the target has been rejecting hints without accepting any. */
   rejectedMs(target: NodeId): number {
     const rejected = this.#rejected.get(target);
     return rejected === undefined ? 0 : this.#deps.env.clock.monotonicMs() - rejected.sinceMs;
   }
 
-  /** Called from time to time. */
+  /** Resets the targets that are down or have no hints left. Call this periodically. */
   forgetAbsent(): void {
     const { hints, peers } = this.#deps;
     for (const target of this.#pauses.keys()) {
-      // A target that comes back may have been repaired meanwhile, and may have missed more writes.
+      // A target that comes back may have been repaired, and may have missed more writes.
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
-      // A target that is away refuses nothing. Nodes that own its keys now still may.
+      // A target that is down rejects nothing, but the new replicas of its keys still may.
       if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }

@@ -1,4 +1,4 @@
-/** Finds the epoch up to which this store has no write in its hints: see core/layout/settled-stores.ts. */
+/** Finds the epoch up to which none of this store's writes remains in its hints. See core/layout/settled-stores.ts. */
 
 import type { Actor } from '../../core/causality/clocks.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
@@ -9,19 +9,19 @@ import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 export interface SettledEpochDependencies {
   readonly hints: Pick<HintStore, 'stored'>;
-  /** The id with which the store was created. */
+  /** The ID that the store was created with. */
   readonly replicaId: number;
-  /** The last epoch that was given to a write. */
+  /** Returns the last epoch assigned to a write. */
   readonly newest: () => Actor;
-  /** Resolves when everything that was queued before is on the disk. */
+  /** Resolves once all previously queued writes are on disk. */
   readonly flush: () => Promise<void>;
 }
 
-/** As `SettledStore.newest`. Rejects with EngineError. */
+/** Returns the value for `SettledStore.newest`. Rejects with EngineError. */
 export async function findSettledEpoch(dependencies: SettledEpochDependencies): Promise<number> {
   const { hints, replicaId, newest, flush } = dependencies;
   let settled = epochPlace(replicaId, newest());
-  // After this, a write that already has its epoch is found among the hints. Later writes get greater epochs.
+  // After the flush, every write that already has an epoch is visible in the hints. Later writes get greater epochs.
   await flush();
   for await (const { record, counted } of hints.stored()) {
     if (!counted) continue;

@@ -1,7 +1,6 @@
 /**
- * Deletes the tombstones whose time has come. It walks over the index in small slices, again and again, and gives way to
- * everything else. tombstone-policy.ts decides what may go. A record is removed in one piece with its part of the trees, and only
- * if nothing is being written to it.
+ * Garbage-collects tombstones. It repeatedly scans the index in small batches, yielding to other work, and removes the records that
+ * tombstone-policy.ts allows. A removal updates the Merkle trees atomically, and is skipped if the record has a pending write.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -26,14 +25,12 @@ interface CollectedReplica<Place> {
   remove(place: Place, mayRemove: () => boolean): { readonly kind: string };
 }
 
-/** What garbage collection needs from other services. */
 export interface CollectionServices<Place> {
   readonly replica: CollectedReplica<Place>;
   /** `place` throws MalformedError for a key of an unknown bucket. */
   readonly records: { place(recordKey: Uint8Array): Place };
   /**
-   * Makes the leader of a linearizable key check whether its deletion can go, and delete a value that has expired. Rejects with
-   * EngineError.
+   * Makes a linearizable key's leader check whether its tombstone can go, and delete an expired value. Rejects with EngineError.
    */
   readonly collectLinearizable: (place: Place, isForgettable: boolean) => Promise<void>;
 }
@@ -50,23 +47,22 @@ export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
   readonly onError: (error: unknown) => void;
 }
 
-/** Numbers for the metrics. */
 export interface CollectionCounters {
-  /** Records that were deleted. */
+  /** The number of records removed. */
   collected: number;
-  /** Complete walks over the index. */
+  /** The number of completed index scans. */
   passes: number;
-  /** The size of the index at the last walk. */
+  /** The size of the index at the last scan. */
   indexed: number;
   collectable: number;
   /** Running time since the oldest tombstone arrived, in milliseconds. */
   oldestMs: number;
-  /** Tombstones that have been waiting for a comparison with one of their homes for twice the grace. */
+  /** The number of tombstones that have waited twice the grace period for an exchange with some replica. */
   overdue: number;
 }
 
 const sliceEntries = 128;
-/** A walk begins after this part of the grace. */
+/** The scan interval, as a fraction of the grace period. */
 const passPart = 1 / 32;
 const passMsMin = 250;
 const lookMs = 500;
@@ -85,7 +81,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   readonly #passMs: number;
   readonly #graceMs: number;
   readonly #tasks: TaskGroup;
-  /** Records that were read since the throttle was last asked. */
+  /** The number of records read since the last call to the throttle. */
   #keysRead = 0;
 
   constructor(dependencies: TombstoneCollectionDependencies<Place>, graceMs: number) {
@@ -97,16 +93,16 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
 
   start(): void {
     this.#tasks.every(this.#passMs, () => this.pass());
-    // Running time stands still unless somebody reads it.
+    // Running time advances only if it's read regularly.
     this.#tasks.every(lookMs, this.#deps.runningMs);
   }
 
-  /** Begins nothing more. Resolves when the present slice is finished. Then the store may be closed. */
+  /** Stops scanning, and resolves once the current batch has ended. The store can then be closed. */
   stop(): Promise<void> {
     return this.#tasks.stop();
   }
 
-  /** Walks over the index once, now. Rejects with EngineError. */
+  /** Scans the index once. Rejects with EngineError. */
   async pass(): Promise<void> {
     const { index, exchanges, runningMs, env } = this.#deps;
     await exchanges.advance();
@@ -121,7 +117,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
         await this.#look(entry, seen);
       }
       after = last;
-      // Records that live long, and those that have to stay, are read in every walk.
+      // Throttle reads too, because every scan rereads records that have a long TTL or can't be collected.
       if (this.#keysRead > 0) await this.#deps.throttle.take(this.#keysRead, 0);
       this.#keysRead = 0;
       await yieldToEventLoop(env.timers);
@@ -133,7 +129,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   async #look(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
     const { replica, check, index, throttle, collectLinearizable } = this.#deps;
     const place = this.#ownedPlace(entry.recordKey);
-    // Most entries are too young, so their records do not have to be read.
+    // Most entries are too recent to be due, so skip reading their records.
     if (place === undefined || !this.#mayBeDue(entry, place)) return;
     this.#keysRead++;
     const read = replica.readDisk(place);
@@ -146,7 +142,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : check.stateOf(place, read.record);
     switch (state.kind) {
       case 'alive':
-        // The record was written since, or is gone. A change on its way may have queued its own entry before it.
+        // The record was overwritten or removed. If a write is pending, the index entry may belong to that write, so keep it.
         if (!replica.isPending(place.recordKey)) await index.remove(place.partition, place.recordKey);
         return;
       case 'waiting':
@@ -161,12 +157,12 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     }
   }
 
-  /** Nothing is awaited between the last check and the removal, so nothing can have changed. */
+  /** The final check and the removal run with no await in between, so the record can't change. */
   async #delete(place: Place): Promise<void> {
     const { replica, index } = this.#deps;
     const collected = this.#collectedBy(place);
     if (collected === undefined || this.#tasks.signal.aborted) return;
-    // This comes first. From now on, even after a crash, a hint must be refused that this deletion makes dangerous.
+    // Persist the progress first, so that hints that could undo this deletion are rejected even after a crash.
     await index.raiseCollected(place.partition, collected);
     const now = this.#collectedBy(place);
     if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return;
@@ -184,7 +180,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     if (arrivedAtMs === undefined) return true;
     const livedMs = this.#deps.runningMs() - arrivedAtMs;
     if (livedMs < this.#graceMs) return false;
-    // Not due, but overdue. These are counted for the alarm.
+    // Possibly overdue entries are always checked, so that the alarm counts them.
     if (livedMs > 2 * this.#graceMs) return true;
     const { confirmedBeforeMs } = this.#deps.check.comparedOf(place);
     return confirmedBeforeMs === undefined || arrivedAtMs < confirmedBeforeMs;

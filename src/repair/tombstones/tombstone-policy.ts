@@ -1,7 +1,6 @@
 /**
- * Applies core/repair/tombstone.ts to single records, for reads, listings and collection. It knows when a tombstone arrived (from
- * the index), what it was compared with (from the log), and who owns its key. It follows every write of a record in one piece
- * with the write, so that the index entry is queued before the record.
+ * Applies the rules in core/repair/tombstone.ts to individual records, for reads, listings and collection. It combines a
+ * tombstone's arrival time from the index with the exchange log and the key's replicas.
  */
 
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
@@ -46,53 +45,50 @@ export interface TombstonePolicyDependencies {
   readonly clock: Pick<HybridClock, 'now'>;
   /** Running time of this node's store. */
   readonly runningMs: () => number;
-  /** Called with background errors of the store. The store's own listeners stop the node. */
+  /** Receives background storage errors. The store's own listeners stop the node. */
   readonly onError: (error: unknown) => void;
 }
 
-/** Where a record belongs. */
 export interface CheckedPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
   readonly bucket: { readonly replication: number };
 }
 
-/** Where the record of a hint belongs. */
 export interface HintedPlace extends CheckedPlace {
   readonly bucket: Pick<Bucket, 'replication' | 'conflictPolicy'>;
 }
 
-/** What collection has to know of one record. */
 export type TombstoneState =
-  /** One of its versions lives for ever, or for a long time. There is nothing to collect. */
+  /** A version of the record never expires, so there is nothing to collect. */
   | { readonly kind: 'alive' }
   /**
-   * The record may be collected one day, or has to stay. `overdue`: it has been here for twice the grace under these owners, and
-   * one of its other homes has not been compared with since it came.
+   * The record can't be collected yet. `overdue` is true if it has been here for twice the grace period under the current
+   * placement, and some replica hasn't synced since it arrived.
    */
   | { readonly kind: 'waiting'; readonly overdue: boolean }
   | { readonly kind: 'collectable' }
-  /** `collected`: what `TombstoneStore.raiseCollected` has to be told first. */
+  /** The caller must pass `collected` to `TombstoneStore.raiseCollected` before removing the record. */
   | { readonly kind: 'deletable'; readonly collected: Collected };
 
-/** The arrivals that may still be on their way to the disk are checked at a comparison, and not before there are this many. */
+/** Pending arrivals are pruned when an exchange starts, and otherwise only once there are at least this many. */
 const arrivingMin = 4_096;
 
 export class TombstonePolicy {
   readonly #deps: TombstonePolicyDependencies;
   readonly #graceMs: number;
-  /** Tombstones that were on their way to the disk at the last check, and when their first and last changes arrived. */
+  /** Tombstones that hadn't reached the disk at the last check, with the times of their first and last writes. */
   readonly #arriving = new Map<
     string,
     { readonly recordKey: Uint8Array; readonly atMs: number; lastMs: number }
   >();
-  /** The number of them at which they are checked again. */
+  /** The size at which `#arriving` is pruned next. */
   #checkAt = arrivingMin;
   readonly #otherReplicas = new WeakMap<readonly NodeId[], readonly NodeId[]>();
-  /** Running time since when keys have had their present owners. */
+  /** The running time of the last change in replica placement. */
   #ownersSinceMs = 0;
   #bucketNames: ReadonlySet<string>;
-  /** Running time since when a bucket has existed, for buckets that were created while this process ran. */
+  /** The running time at which each bucket was created, for buckets created since startup. */
   readonly #bucketSinceMs = new Map<string, number>();
 
   constructor(dependencies: TombstonePolicyDependencies, graceMs: number) {
@@ -106,7 +102,7 @@ export class TombstonePolicy {
     const { layout, exchanges, runningMs } = this.#deps;
     const { buckets } = layout;
     const nowMs = runningMs();
-    // Only new owners reset the exchanges. Otherwise a cluster that gets a new bucket every day would never collect a tombstone.
+    // Only a placement change resets the exchanges. Otherwise a cluster that adds a bucket daily would never collect a tombstone.
     if (!hasSameOwners(map, before)) {
       exchanges.ownersChanged();
       this.#ownersSinceMs = nowMs;
@@ -116,8 +112,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Follows a change of a record, before the change is queued for the disk and in one piece with that. If the same bytes are
-   * written again, they keep their time of arrival.
+   * Updates the index for a record change. Must be called synchronously just before the change is queued for the disk, so that the
+   * index entry is queued first. Rewriting the same bytes keeps their arrival time.
    */
   changed(
     { recordKey, partition }: Pick<CheckedPlace, 'recordKey' | 'partition'>,
@@ -126,7 +122,7 @@ export class TombstonePolicy {
   ): void {
     const { index, onError } = this.#deps;
     if (after === undefined) {
-      // Queued before the record, because a record without an entry counts as just arrived.
+      // Removing the entry first is safe, because a record without an entry counts as just arrived.
       index.remove(partition, recordKey).catch(onError);
       return;
     }
@@ -136,8 +132,7 @@ export class TombstonePolicy {
   }
 
   /**
-   * The start time for a comparison that begins now, in running time. Everything that arrived before it is on the disk, from
-   * which listings are read. Never later than now.
+   * Returns the running time to record as an exchange's start, at most now. Earlier arrivals are on disk, so listings include them.
    */
   exchangeStart(): number {
     this.#dropStored();
@@ -147,9 +142,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether a listing has to leave the record out. That is the case if it consists only of deletions and expired values, has been
-   * dead for longer than the grace, and is known to be at every other home. Then a replica that has collected it and one that has
-   * not look equal.
+   * Whether listings must omit the record, because it has been dead for longer than the grace period and every other replica has
+   * received it. A replica that has collected the record then looks the same as one that hasn't.
    */
   isAged(recordKey: Uint8Array, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -160,7 +154,7 @@ export class TombstonePolicy {
     return place !== undefined && isSettled(death, this.#times(place, digest64(record)), rules);
   }
 
-  /** Whether reads have to answer the record as absent: see `isCollectable` in core. */
+  /** Whether reads must report the key as absent. See `isCollectable` in core. */
   isCollectable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
     const death = deathOfEncoded(record);
@@ -173,8 +167,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether the leader of a linearizable key may have its deletion forgotten, as far as this node knows. That requires that all
-   * other homes have held the record for long, and that none of them accepts an older store.
+   * Whether this node allows the leader to collect a linearizable key's tombstone. All other replicas must have held the record
+   * long enough, and none may accept an older store.
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -183,8 +177,7 @@ export class TombstonePolicy {
   }
 
   /**
-   * For how long this store has held the newest record of a key that expires, in running time. The result is never too large.
-   * Throws EngineError.
+   * Returns a lower bound for how long this store has held an expiring key's newest record, in running time. Throws EngineError.
    */
   ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
     const { index, runningMs } = this.#deps;
@@ -197,7 +190,6 @@ export class TombstonePolicy {
     return 0;
   }
 
-  /** What collection may do with the record. */
   stateOf(place: CheckedPlace, record: Uint8Array): TombstoneState {
     const death = deathOfEncoded(record);
     if (death === undefined) return { kind: 'alive' };
@@ -206,7 +198,7 @@ export class TombstonePolicy {
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
-      // Ahead by a part of the grace, so that it is not stored for every deletion.
+      // Round up by a fraction of the grace period, so that not every deletion has to persist a new value.
       const diedMicros = Math.ceil(death.deadSinceMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
       return { kind: 'deletable', collected: { mark: times.collectedMark, diedMicros } };
     }
@@ -226,9 +218,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether a late hint may be taken although `collected` was collected here: see `outlivesCollected` in core. Tombstones that
-   * name a member which is not a home of the key may stay (`#isKnownElsewhere`). Throws MalformedError for bytes that are not a
-   * record.
+   * Whether a late hint is safe to accept despite the tombstones in `collected` (see `outlivesCollected` in core). Tombstones that
+   * name a store outside the key's replicas are retained (`#isKnownElsewhere`). Throws MalformedError for an invalid record.
    */
   outlives(place: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
     const replicas = this.#otherReplicasOf(place);
@@ -245,7 +236,7 @@ export class TombstonePolicy {
     );
   }
 
-  /** What has been compared of a partition, for collection, which checks many of its keys. */
+  /** Returns the exchange cutoffs for the key's partition. */
   comparedOf(place: CheckedPlace): ReplicasCompared {
     return this.#deps.exchanges.of(stableOwnerClass(place.bucket.replication), this.#otherReplicasOf(place));
   }
@@ -260,8 +251,7 @@ export class TombstonePolicy {
     const atMs = runningMs();
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
-    // Keeps the earlier time if two changes are on their way. With the later time, a comparison could begin before the first one
-    // is on the disk.
+    // If two writes are pending, keep the earlier time. Otherwise an exchange could start before the first one is on disk.
     const arriving = this.#arriving.get(name);
     if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
     else arriving.lastMs = atMs;
@@ -272,14 +262,15 @@ export class TombstonePolicy {
     for (const [name, { recordKey }] of this.#arriving) {
       if (!this.#deps.replica.isPending(recordKey)) this.#arriving.delete(name);
     }
-    // Behind a slow disk all of them may be left. Looking them up again for each further one would stop the node.
+    // With a slow disk, all entries may remain. Double the threshold, because rechecking them on every arrival would stall the
+    // node.
     this.#checkAt = Math.max(arrivingMin, 2 * this.#arriving.size);
   }
 
   /**
-   * Whether the record has superseded a write that another store has made and may still keep where nobody has seen it. Then
-   * nobody may forget that it was superseded. Writes at ANY leave such dots when no home could be reached. The dots of former
-   * homes look the same until the change of owners has ended.
+   * Whether the record supersedes a write that another store may still hold undelivered, in which case the tombstone must stay.
+   * Writes at ANY leave such dots when no replica is reachable. Dots of former replicas look the same until the membership change
+   * ends.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;
@@ -304,7 +295,7 @@ export class TombstonePolicy {
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
     const { partition, recordKey } = place;
     const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
-    // The entry was lost, or the store is of an earlier release. From now on the time of arrival is known.
+    // The entry was lost, or an older release wrote the store. Record the arrival as of now.
     if (arrivedAtMs === undefined && !this.#arriving.has(mapKeyOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);
     }
@@ -312,7 +303,7 @@ export class TombstonePolicy {
     return { arrivedAtMs: arrivedAtMs && Math.max(arrivedAtMs, this.#bucketSince(recordKey)), ...compared };
   }
 
-  /** What an earlier bucket with this name has left was not compared before the new bucket existed. */
+  /** Exchanges from before a bucket was created didn't cover records left by an earlier bucket with the same name. */
   #bucketSince(recordKey: Uint8Array): number {
     if (this.#bucketSinceMs.size === 0) return 0;
     return this.#bucketSinceMs.get(bucketNameOf(recordKey)) ?? 0;
@@ -329,7 +320,7 @@ export class TombstonePolicy {
   #otherReplicasOf({ partition, bucket }: CheckedPlace): readonly NodeId[] {
     const { placementFor, self } = this.#deps.layout;
     const replicas = placementFor(stableOwnerClass(bucket.replication)).homes(partition);
-    // For each partition this is the same array until the map changes.
+    // `replicas` works as a cache key, because it's the same array until the map changes.
     let others = this.#otherReplicas.get(replicas);
     if (others === undefined) {
       others = replicas.filter((replica) => replica !== self.id);
@@ -339,7 +330,6 @@ export class TombstonePolicy {
   }
 }
 
-/** A sixteenth of the grace. */
 function aheadMicros({ graceMs }: TombstoneRules): number {
   return Math.ceil(graceMs / 16) * 1_000;
 }
