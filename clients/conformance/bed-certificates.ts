@@ -1,7 +1,4 @@
-/**
- * Certificates for a secured test bed. Clients under test find theirs where the command line does, too: in the files that `KINDRED_CA`,
- * `KINDRED_CERT` and `KINDRED_KEY` name.
- */
+/** Certificates for a secured test bed. Like the CLI, clients under test read `KINDRED_CA`, `KINDRED_CERT` and `KINDRED_KEY`. */
 
 import { readFileSync } from 'node:fs';
 import { ServerCredentials } from '@grpc/grpc-js';
@@ -12,7 +9,7 @@ export type TesteeEnvironment = Readonly<
   Record<'KINDRED_CA' | 'KINDRED_CERT' | 'KINDRED_KEY', string | undefined>
 >;
 
-/** That of clients which connect in plain text, whatever this process was started with. */
+/** The environment for plaintext clients. It overrides any values that this process inherited. */
 export const plainEnvironment: TesteeEnvironment = {
   KINDRED_CA: undefined,
   KINDRED_CERT: undefined,
@@ -20,9 +17,9 @@ export const plainEnvironment: TesteeEnvironment = {
 };
 
 const names = ['n1', 'n2', 'n3', 'n4', 'scripted'];
-/** Of the clients under test. */
+/** The identity of the clients under test. */
 export const clientName = 'testee';
-/** Of the bed itself, which looks at nodes and changes members. */
+/** The identity of the test bed, which inspects nodes and changes the membership. */
 export const bedName = 'bed';
 const options = { days: 2, force: false };
 
@@ -40,7 +37,6 @@ export class BedCertificates {
     return new BedCertificates(folder);
   }
 
-  /** Where a client under test finds its files. */
   get environment(): TesteeEnvironment {
     const { certificate, key } = pairPaths(this.#folder, clientName);
     return {
@@ -50,7 +46,7 @@ export class BedCertificates {
     };
   }
 
-  /** What a node is started with. */
+  /** Returns the TLS flags for a node. */
   flagsOf(id: string): readonly string[] {
     const { certificate, key } = pairPaths(this.#folder, id);
     const { certificate: ca } = pairPaths(this.#folder, 'ca');
@@ -58,7 +54,7 @@ export class BedCertificates {
     return Object.entries(settings).flatMap(([name, value]) => ['--set', `tls.${name}=${value}`]);
   }
 
-  /** Of the bed's own clients. */
+  /** The credentials of the test bed's own clients. */
   get clientCredentials(): ChannelCredentials {
     const { certificate, key } = this.#read(bedName);
     return ChannelCredentials.createSsl(this.#read('ca').certificate, key, certificate);

@@ -1,4 +1,4 @@
-/** The cases as they stand in cases/*.json, checked: a misspelt field is an error of the file, and not a case that passes. */
+/** Loads and validates cases/*.json, so that a misspelled field causes an error instead of a passing case. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,77 +13,79 @@ export type NodeName = 'n1' | 'n2' | 'n3';
 export type Expected = { readonly ok: Json } | { readonly error: Json };
 
 interface Checked {
-  /** What the answer must be. Without: any success. */
+  /** The expected response. Defaults to any success. */
   readonly expect?: Expected | undefined;
-  /** Variables that take parts of the answer, by path: `{"context": "ok.context"}`. */
+  /** Variables to set from the response, by path: `{"context": "ok.context"}`. */
   readonly save?: Readonly<Record<string, string>> | undefined;
 }
 
-/** What the testee is asked. All other fields are arguments of the operation. */
+/** Sends an operation to the client under test. All other fields are its arguments. */
 export interface OperationStep extends Checked {
   readonly op: string;
-  /** Ask again until the answer is as expected: for what takes its time. */
+  /** Retries until the response matches. */
   readonly until?: true | undefined;
-  /** Ask so often, one after the other. */
+  /** The number of times to run the operation, sequentially. */
   readonly times?: number | undefined;
-  /** Go on without the answer, which a later `await` of this name looks at. */
+  /** Continues without waiting. A later `await` step with this name checks the response. */
   readonly as?: string | undefined;
 }
 
-/** Waits for the answer to an earlier operation. */
+/** Waits for the response to an earlier operation. */
 export interface AwaitStep extends Checked {
   readonly await: string;
 }
 
-/** Has the client cancel an earlier operation. */
+/** Makes the client cancel an earlier operation. */
 export interface CancelStep {
   readonly cancel: string;
 }
 
-/** `kill`: SIGKILL. `drain`: SIGTERM, without waiting for its end. `pause` and `resume`: SIGSTOP and SIGCONT. */
+/**
+ * Controls a node. `kill` sends SIGKILL, `drain` sends SIGTERM without waiting, and `pause` and `resume` send SIGSTOP and SIGCONT.
+ */
 export interface NodeStep {
   readonly node: NodeName;
   readonly do: 'kill' | 'start' | 'pause' | 'resume' | 'drain';
 }
 
-/** What a proxy does to connections from now on: fault-proxy.ts. */
+/** Injects or clears a network fault. See fault-proxy.ts. */
 export interface ProxyStep {
   readonly proxy: NodeName | 'all';
   readonly do: 'reset' | 'refuse' | 'stall' | 'delay' | 'heal';
-  /** Of `stall` and `delay`. Without: answers. */
+  /** For `stall` and `delay`. Defaults to `answers`. */
   readonly direction?: Direction | undefined;
-  /** Of `delay`. */
+  /** For `delay`. */
   readonly ms?: number | undefined;
-  /** Of `stall`: only what comes after so many more bytes. */
+  /** For `stall`: the number of bytes to let through first. */
   readonly afterBytes?: number | undefined;
 }
 
-/** What the scripted node answers from now on, in order; then it succeeds. */
+/** Sets the scripted node's next responses. Requests after those succeed. */
 export interface ScriptStep {
   readonly script: readonly ScriptedReply[];
 }
 
-/** What the scripted node must have received since its script. */
+/** Checks the requests that the scripted node has received since its script was set. */
 export interface ReceivedStep {
   readonly received: Json;
 }
 
-/** Asks a node where keys live: saves `ok.homes` (the ids of the nodes, for each key), `ok.tokens` and `ok.topologyEpoch`. */
+/** Looks up where keys are stored. The result has `ok.homes` (each key's replica node IDs), `ok.tokens` and `ok.topologyEpoch`. */
 export interface LocateStep {
   readonly locate: Json;
   readonly save: Readonly<Record<string, string>>;
 }
 
-/** Clients that add to the set that `contend` names at the same time: contention.ts. All must succeed. */
+/** Has several clients add to the set at the key `contend` concurrently. All must succeed. See contention.ts. */
 export interface ContendStep extends Contention {
   readonly contend: string;
   readonly bucket?: string | undefined;
 }
 
-/** Changes who owns which keys. The next case begins with the owners that there were before. */
+/** Runs a membership change, which is undone before the next case. */
 export interface ChangeStep {
   readonly change: Change;
-  /** Played over and over until the change has ended, and a while longer. `${round}` counts from 0. */
+  /** Steps that repeat until shortly after the change ends. `${round}` counts from 0. */
   readonly meanwhile: readonly Step[];
 }
 
@@ -101,9 +103,9 @@ export type Step =
 
 interface CaseOfFile {
   readonly name: string;
-  /** Why the case is there, where its name does not say it. */
+  /** The reason for the case, if its name doesn't explain it. */
   readonly because?: string | undefined;
-  /** Nodes that are dead when it begins, and that the others know to be. */
+  /** Nodes that are down, and known to be down, when the case starts. */
   readonly down?: readonly NodeName[] | undefined;
   readonly steps: readonly Step[];
 }
@@ -228,7 +230,7 @@ const groupShape: z.ZodType<GroupOfFile> = z.strictObject({
     .min(1),
 });
 
-/** The arguments of an operation: all that is not for the runner. */
+/** Returns an operation's arguments, without the fields meant for the runner. */
 export function argumentsOf({
   expect: _,
   save: __,
@@ -240,7 +242,7 @@ export function argumentsOf({
   return rest as unknown as JsonObject;
 }
 
-/** The order of the table: what is asked of healthy nodes first. */
+/** The order of the groups. Those that use healthy nodes come first. */
 const order: readonly string[] = [
   'basics',
   'siblings',
@@ -266,14 +268,14 @@ const order: readonly string[] = [
   'failing nodes',
 ];
 
-/** All groups. Throws with the file and the place where one is not as it should be. */
+/** Loads all groups. Throws an error with the file and location of any invalid content. */
 export function loadGroups(folder: string = join(import.meta.dirname, 'cases')): readonly Group[] {
   const names = readdirSync(folder).filter((name) => name.endsWith('.json'));
   const groups = names.map((name) => readGroup(join(folder, name)));
   const place = ({ group }: Group): number => order.indexOf(group);
   const unknown = groups.find((group) => place(group) < 0);
   if (unknown !== undefined)
-    throw new Error(`the group "${unknown.group}" has no place in the order of case-file.ts`);
+    throw new Error(`the group "${unknown.group}" is missing from the order in case-file.ts`);
   return groups.sort((a, b) => place(a) - place(b));
 }
 
@@ -283,11 +285,11 @@ function readGroup(path: string): Group {
   const { group, about, cases } = parsed.data;
   const names = cases.map(({ name }) => name);
   const twice = names.find((name, index) => names.indexOf(name) < index);
-  if (twice !== undefined) throw new Error(`${path}: two cases are called "${twice}"`);
+  if (twice !== undefined) throw new Error(`${path}: duplicate case name "${twice}"`);
   return { group, about, cases: cases.map((each) => ({ ...each, group })) };
 }
 
-/** How a case is named on the command line and among the known failures. */
+/** Returns the name of a case as used on the command line and in known-failures.json. */
 export function titleOf({ group, name }: Pick<Case, 'group' | 'name'>): string {
   return `${group}: ${name}`;
 }

@@ -1,4 +1,4 @@
-/** Plays one case with one testee, step by step, until the first step that goes another way than expected. */
+/** Runs one case with one client, stopping at the first step that fails. */
 
 import type { Key } from '../../src/gen/kindred/v1/types.ts';
 import {
@@ -16,31 +16,31 @@ import { type Json, type JsonObject, Variables } from './template.ts';
 import type { TestBed } from './test-bed.ts';
 import type { Response, Testee } from './testee.ts';
 
-/** `problem` undefined: passed. */
+/** The result of a case. `problem` is undefined if it passed. */
 export interface CaseOutcome {
   readonly problem: string | undefined;
   readonly ms: number;
 }
 
-/** What takes its time (a node is judged, a value expires) has so long. */
+/** The timeout for `until` steps, which wait for events such as failure detection or expiry. */
 const untilMs = 15_000;
 const askAgainMs = 20;
 
-/** Of clients whose case says nothing of time: long, so that a busy machine fails no case that is not about it. */
+/** The client timeout unless a case sets one. It's long, so that a busy machine doesn't fail unrelated cases. */
 const timeoutMs = 15_000;
 
-/** What is opened under a name, by an operation that has the name of its kind. Others then name it in place of the client. */
+/** Named objects, each opened by the operation of the same name. Later operations refer to the object instead of a client. */
 const namedKinds = ['session', 'pipeline', 'lock', 'scan', 'watch'];
 
-/** Clients may go by their old tables for a second after a change, so a case goes on for longer. */
+/** Clients may use their old routing tables for a second after a change, so a case continues for longer than that. */
 const afterChangeMs = 1_500;
 
 export async function runCase(testCase: Case, testee: Testee, bed: TestBed): Promise<CaseOutcome> {
   try {
-    // Before the clock: what the case before left behind is not its time.
+    // Cleanup after the previous case doesn't count toward this case's time.
     await bed.arrange(testCase.down ?? []);
   } catch (error) {
-    return { problem: `the cluster does not come back: ${(error as Error).message}\n${bed.logs(5)}`, ms: 0 };
+    return { problem: `the cluster did not recover: ${(error as Error).message}\n${bed.logs(5)}`, ms: 0 };
   }
   const startedMs = performance.now();
   const run = new CaseRun(testee, bed);
@@ -62,7 +62,7 @@ let runs = 0;
 class CaseRun {
   readonly #testee: Testee;
   readonly #bed: TestBed;
-  /** Makes names of clients, sessions, pipelines and locks the case's own, as keys are. */
+  /** Makes the names of keys, clients, sessions, pipelines and locks unique to this case. */
   readonly #prefix = `${process.pid}.${++runs}/`;
   readonly #variables: Variables = new Variables(this.#prefix);
   readonly #clients = new Set<string>();
@@ -73,7 +73,7 @@ class CaseRun {
     this.#bed = bed;
   }
 
-  /** What went wrong, or `undefined`. */
+  /** Runs a step, and returns a description of the failure, if any. */
   async step(step: Step): Promise<string | undefined> {
     if ('op' in step) return await this.#operation(step);
     if ('node' in step) {
@@ -101,7 +101,7 @@ class CaseRun {
     if ('contend' in step) return await this.#contend(step);
     if ('change' in step) return await this.#change(step);
     const begun = this.#begun.get('cancel' in step ? step.cancel : step.await);
-    if (begun === undefined) return 'no operation of this name is under way';
+    if (begun === undefined) return 'no operation with this name is in progress';
     if ('cancel' in step) {
       const response = await this.#testee.ask({ op: 'cancel', of: begun.id });
       return differences({ ok: {} }, response as JsonObject)[0];
@@ -110,13 +110,13 @@ class CaseRun {
     return this.#check(step, await begun.answer);
   }
 
-  /** An operation that nobody waited for is a mistake in the case. */
+  /** Reports an operation that was never awaited, which is a mistake in the case. */
   unfinished(): string | undefined {
     const [name] = this.#begun.keys();
-    return name === undefined ? undefined : `nothing awaits "${name}"`;
+    return name === undefined ? undefined : `"${name}" was never awaited`;
   }
 
-  /** Closes what the case has opened. */
+  /** Closes the clients that the case opened. */
   async end(): Promise<void> {
     for (const client of this.#clients) {
       await this.#testee.ask({ op: 'close', client }).catch(() => undefined);
@@ -133,7 +133,7 @@ class CaseRun {
     if (step.as !== undefined) {
       const id = this.#testee.nextId;
       const response = this.#testee.ask(asked);
-      // Whoever awaits it hears of its failure.
+      // The `await` step reports any failure.
       response.catch(() => undefined);
       this.#begun.set(step.as, { id, answer: response });
       return undefined;
@@ -182,7 +182,7 @@ class CaseRun {
     let endedMs = Number.POSITIVE_INFINITY;
     const changed = this.#bed.changeMembers(change).then(
       () => undefined,
-      (error: Error) => `the change does not end: ${error.message}`,
+      (error: Error) => `the membership change did not finish: ${error.message}`,
     );
     void changed.then(() => {
       endedMs = performance.now();
@@ -195,7 +195,7 @@ class CaseRun {
         const when = endedMs === Number.POSITIVE_INFINITY ? 'during the change' : 'after the change';
         return `${nameOf(step)} ${when}, in round ${round}: ${problem}`;
       }
-      // A change gives way to clients, so one that never rests would hold it up.
+      // Membership changes yield to client load, so pause to let the change progress.
       await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
     return await changed;
@@ -210,13 +210,13 @@ class CaseRun {
     if (found.length > 0) return found.slice(0, 3).join('; ');
     for (const [name, path] of Object.entries(save)) {
       const value = at(response as JsonObject, path);
-      if (value === undefined) return `the answer has no ${path}: ${brief(response as JsonObject)}`;
+      if (value === undefined) return `the response has no ${path}: ${brief(response as JsonObject)}`;
       this.#variables.set(name, value);
     }
     return undefined;
   }
 
-  /** The operation with the case's own names filled in, its client connected. */
+  /** Fills in the case's names and variables, and connects the operation's client if necessary. */
   async #named(template: JsonObject): Promise<JsonObject> {
     const filled = this.#variables.fill(withBuckets(template)) as Record<string, Json>;
     for (const field of namedKinds) {
@@ -249,14 +249,14 @@ function brief(response: JsonObject): string {
   return text.length <= briefLength ? text : `${text.slice(0, briefLength)}...`;
 }
 
-/** `bucket/group` names a group, as in all clients. */
+/** As in all clients, `bucket/group` names a key group. */
 function wireKey(name: string, key: Buffer): Key {
   const [bucket = '', ...group] = name.split('/');
   if (group.length === 0) return { bucket, key };
   return { bucket, key: Buffer.alloc(0), group: Buffer.from(group.join('/')), groupKey: key };
 }
 
-/** A key that names no bucket is in `default`. */
+/** Sets the bucket to `default` wherever a key has none. */
 function withBuckets(value: Json): Json {
   if (Array.isArray(value)) return value.map(withBuckets);
   if (value === null || typeof value !== 'object') return value;
@@ -264,7 +264,7 @@ function withBuckets(value: Json): Json {
   return 'key' in object && !('bucket' in object) ? { bucket: 'default', ...object } : object;
 }
 
-/** `ok.versions[0].dot` of an answer, or of every version with `[*]`. */
+/** Returns the value at a path such as `ok.versions[0].dot`. `[*]` selects every item of a list. */
 function at(response: JsonObject, path: string): Json | undefined {
   const names = path.split(/[.[\]]+/).filter((part) => part !== '');
   return below(response, names);
@@ -283,7 +283,7 @@ function nameOf(step: Step): string {
   if ('node' in step) return `${step.do} ${step.node}`;
   if ('proxy' in step) return `${step.do} the connections of ${step.proxy}`;
   if ('script' in step) return 'script';
-  if ('received' in step) return 'what the scripted node received';
+  if ('received' in step) return 'requests received by the scripted node';
   if ('locate' in step) return 'locate';
   if ('contend' in step) return `contend for "${step.contend}"`;
   if ('change' in step) return `change ${JSON.stringify(step.change)}`;

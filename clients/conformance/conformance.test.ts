@@ -1,6 +1,6 @@
 /**
- * The suite with every client that this machine can run. Those that it cannot are skipped by name, with what is missing;
- * with CONFORMANCE_CLIENTS=all, as in CI, they fail.
+ * Runs the suite with every client that this machine supports. Other clients are skipped with a note about what's missing, or fail
+ * if CONFORMANCE_CLIENTS=all, as in CI.
  */
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -16,7 +16,7 @@ const groups = loadGroups();
 
 const basics = groups.filter(({ group }) => group === 'basics');
 
-/** Fails with what went wrong; without the client's toolchain it calls `skip`, unless every client is required. */
+/** Runs the groups with one client. Calls `skip` if its toolchain is missing, unless every client is required. */
 async function play(
   language: Language,
   bed: TestBed,
@@ -59,7 +59,7 @@ describe('conformance', () => {
     play(language, secured, basics, skip),
   );
 
-  test('strangers talk to a node through reflection', { tags: 'slow' }, async () => {
+  test('generic gRPC tools can call a node through reflection', { tags: 'slow' }, async () => {
     const results = await meetStrangers(bed);
     for (const { tool, status, problem } of results) {
       if (status === 'left out') process.stderr.write(`conformance left out ${tool}: ${problem}\n`);

@@ -1,20 +1,20 @@
 /**
- * Several clients add to one set at the same time, each item with one `update`. The clients' own resolver makes the union of
- * sets that raced, so every update must succeed and every item must be there in the end.
+ * Has several clients add items to one set concurrently, with one `update` per item. The clients' resolver takes the union of
+ * siblings, so every update must succeed and every item must end up in the set.
  */
 
 import type { JsonObject } from './template.ts';
 import type { Response } from './testee.ts';
 
 export interface Contention {
-  /** How many clients add at the same time. */
+  /** The number of concurrent clients. */
   readonly clients: number;
-  /** How many items each adds, one after the other. */
+  /** The number of items that each client adds, sequentially. */
   readonly updates: number;
 }
 
 export interface ContentionResult {
-  /** What the updates that failed were told. */
+  /** The errors of the failed updates. */
   readonly errors: readonly JsonObject[];
   /** Items of successful updates that are not in the set. */
   readonly missing: readonly string[];
@@ -23,16 +23,15 @@ export interface ContentionResult {
   readonly seconds: number;
 }
 
-/** Which set, and how to reach it. */
 export interface ContendedSet {
   readonly ask: (operation: JsonObject) => Promise<Response>;
   readonly endpoints: readonly string[];
   readonly bucket: string;
   /** In base64. */
   readonly key: string;
-  /** Makes the names of the clients unique. */
+  /** A prefix that makes the client names unique. */
   readonly prefix: string;
-  /** Of each client. Without: the client's default. */
+  /** Defaults to the client's own timeout. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -73,7 +72,7 @@ export async function contend(
   }
 }
 
-/** What is wrong with the result, or `undefined`. */
+/** Returns a description of the failure, if any. */
 export function contentionProblem({ errors, missing, latenciesMs }: ContentionResult): string | undefined {
   const [first] = errors;
   if (first !== undefined) {
@@ -83,7 +82,7 @@ export function contentionProblem({ errors, missing, latenciesMs }: ContentionRe
 }
 
 function itemsOf(response: Response): ReadonlySet<string> {
-  if ('error' in response) throw new Error(`the set cannot be read: ${JSON.stringify(response.error)}`);
+  if ('error' in response) throw new Error(`cannot read the set: ${JSON.stringify(response.error)}`);
   const value = response.ok['value'] as JsonObject | undefined;
   const text = Buffer.from(String(value?.['data'] ?? ''), 'base64').toString();
   return new Set(text === '' ? [] : (JSON.parse(text) as string[]));

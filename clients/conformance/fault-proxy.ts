@@ -1,11 +1,11 @@
 /**
- * A TCP proxy between a client and the client port of one node, which breaks connections in the ways that networks do: resets
- * those that are open, refuses new ones, holds the bytes of one direction back, or lets them come late.
+ * A TCP proxy in front of a node's client port that injects network faults. It can reset open connections, reject new ones, and
+ * stall or delay traffic in either direction.
  */
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
-/** `requests`: from the client to the node. `answers`: back. */
+/** `requests` flow from the client to the node, and `answers` flow back. */
 export type Direction = 'requests' | 'answers';
 
 const bytesHeldMax = 16 * 1024 * 1024;
@@ -24,7 +24,7 @@ export class FaultProxy {
     this.#host = host;
   }
 
-  /** Listens on 127.0.0.1. `host` has the target. */
+  /** Listens on 127.0.0.1 and forwards to port `target` on `host`. */
   static async listen(port: number, target: number, host = '127.0.0.1'): Promise<FaultProxy> {
     const proxy = new FaultProxy(port, target, host);
     await proxy.#listen();
@@ -35,15 +35,15 @@ export class FaultProxy {
     return `127.0.0.1:${this.port}`;
   }
 
-  /** Resets all connections. New ones come about, and nothing is held back from now on. */
+  /** Resets all open connections, and clears any stall or delay. */
   reset(): void {
-    // First the connections: what was held back must not be delivered at the last moment.
+    // Reset the sockets before opening the gates, so that stalled bytes are never delivered.
     for (const socket of this.#sockets) socket.resetAndDestroy();
     this.#sockets.clear();
     for (const gate of Object.values(this.#gates)) gate.open();
   }
 
-  /** Resets all connections, and refuses new ones until healed. */
+  /** Resets all connections, and rejects new ones until `heal` is called. */
   async refuse(): Promise<void> {
     const server = this.#server;
     this.#server = undefined;
@@ -51,17 +51,16 @@ export class FaultProxy {
     if (server !== undefined) await new Promise((resolve) => server.close(resolve));
   }
 
-  /** Holds back what comes in a direction after so many more bytes, until healed or reset. */
+  /** Stalls one direction after `afterBytes` more bytes, until `heal` or `reset` is called. */
   stall(direction: Direction, afterBytes = 0): void {
     this.#gates[direction].close(afterBytes);
   }
 
-  /** What comes in a direction arrives so much later. */
   delay(direction: Direction, ms: number): void {
     this.#gates[direction].delayMs = ms;
   }
 
-  /** No fault from now on; what was held back is delivered. */
+  /** Clears all faults and delivers any stalled bytes. */
   async heal(): Promise<void> {
     for (const gate of Object.values(this.#gates)) gate.open();
     if (this.#server === undefined) await this.#listen();
@@ -99,7 +98,7 @@ export class FaultProxy {
   }
 }
 
-/** One direction, for all connections. */
+/** Controls one direction of all connections. */
 class Gate {
   delayMs = 0;
   #bytesLeft: number = Number.POSITIVE_INFINITY;
@@ -111,7 +110,7 @@ class Gate {
     if (afterBytes === 0) this.#shut();
   }
 
-  /** So many bytes are about to pass. */
+  /** Counts bytes that are about to pass. */
   count(bytes: number): void {
     this.#bytesLeft -= bytes;
     if (this.#bytesLeft <= 0) this.#shut();
@@ -124,11 +123,11 @@ class Gate {
     this.#release();
   }
 
-  /** Resolves when what arrived at `arrivedMs` may go on. */
+  /** Resolves when data that arrived at `arrivedMs` may be forwarded. */
   async pass(arrivedMs: number): Promise<void> {
     const earlyMs = arrivedMs + this.delayMs - performance.now();
     if (earlyMs > 0) await new Promise((resolve) => setTimeout(resolve, earlyMs));
-    // It may have closed again meanwhile.
+    // The gate may close again during the wait.
     while (this.#opened !== undefined) await this.#opened;
   }
 
@@ -139,7 +138,7 @@ class Gate {
   }
 }
 
-/** Carries one direction of one connection, in order. */
+/** Forwards one direction of one connection, in order. */
 function carry(from: Socket, to: Socket, gate: Gate): void {
   let last: Promise<void> = Promise.resolve();
   let held = 0;

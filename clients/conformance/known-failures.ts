@@ -12,7 +12,7 @@ const shape: z.ZodType<Partial<Record<Language, KnownFailures>>> = z.partialReco
 
 export type KnownFailures = Readonly<Record<string, string>>;
 
-/** Those of one client, by the title of the case. */
+/** Returns a client's known failures, by case title. */
 export function knownFailuresOf(language: Language): KnownFailures {
   const text = readFileSync(join(import.meta.dirname, 'known-failures.json'), 'utf8');
   return shape.parse(JSON.parse(text))[language] ?? {};

@@ -1,4 +1,4 @@
-/** The clients under test: a folder each, with the same scripts in it (README.md). One may have several testees. */
+/** The clients under test. Each has a folder with the same scripts (see README.md), and may have several variants. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { root, runCommand } from '../../tools/command.ts';
 
 interface Testable {
   readonly folder: string;
-  /** Of run/testee. */
+  /** The flags for run/testee. */
   readonly flags: readonly string[];
 }
 
@@ -37,14 +37,14 @@ function script(language: Language, name: 'available' | 'testee'): string {
   return join(folderOf(language), 'run', name);
 }
 
-/** The program that plays the cases. */
+/** Returns the path of the program that executes operations with the client. */
 export function testeeOf(language: Language): string {
   return script(language, 'testee');
 }
 
-/** Why the client cannot be tried here; `undefined` if it can. Whether it is set up its testee tells when it starts. */
+/** Returns why the client can't run on this machine, if so. Missing setup is detected only when its program starts. */
 export async function missingFor(language: Language): Promise<string | undefined> {
-  if (!existsSync(testeeOf(language))) return 'there is no such client yet';
+  if (!existsSync(testeeOf(language))) return 'the client does not exist';
   const { exitCode, output } = await runCommand(script(language, 'available'), [], {
     timeoutMs: availableWithinMs,
   });

@@ -1,16 +1,16 @@
 /**
- * The conformance suite of the clients: each plays the same cases against a real cluster of three nodes.
+ * The client conformance suite. Every client runs the same cases against a real three-node cluster.
  *
- *     npm run conformance                          every client whose toolchain is here, and grpcurl, buf curl and ghz
- *     npm run conformance -- --client go           one (repeat for more)
- *     npm run conformance -- --secure              against nodes that ask for TLS and certificates
- *     npm run conformance -- --case siblings       the cases whose title contains the text
- *     npm run conformance -- --require-all         a client that is left out is a failure
- *     npm run conformance -- --write               the summary in clients/README.md; all clients, all cases
- *     npm run conformance -- --write A.json ...    likewise, from what runs with --json have written, also on several machines
- *     npm run conformance -- --mutate all          bugs in the server, each of which the suite must find
- *     npm run conformance -- --contend 8           how long updates take when so many clients add to one set
- *     npm run conformance -- --list                the cases
+ *     npm run conformance                          run every client with an installed toolchain, plus grpcurl, buf curl and ghz
+ *     npm run conformance -- --client go           run one client (repeatable)
+ *     npm run conformance -- --secure              require TLS and client certificates
+ *     npm run conformance -- --case siblings       run the cases whose title contains the text
+ *     npm run conformance -- --require-all         fail if a client is skipped
+ *     npm run conformance -- --write               run everything and update the summary in clients/README.md
+ *     npm run conformance -- --write A.json ...    update the summary from the output of earlier --json runs
+ *     npm run conformance -- --mutate all          plant bugs in the server and check that the suite finds each one
+ *     npm run conformance -- --contend 8           measure update latency with this many clients adding to one set
+ *     npm run conformance -- --list                list the cases
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -61,7 +61,7 @@ function say(text: string): void {
 function chosenClients(): readonly Language[] {
   for (const name of options.client) {
     if (!languages.some((each) => each === name))
-      throw new Error(`there is no client "${name}": ${languages.join(', ')}`);
+      throw new Error(`unknown client "${name}"; valid clients are ${languages.join(', ')}`);
   }
   return languages.filter((each) => options.client.length === 0 || options.client.includes(each));
 }
@@ -91,11 +91,11 @@ async function conform(groups: readonly Group[]): Promise<boolean> {
     strangers.some(({ status }) => status === 'failed');
   const someLeftOut = leftOut.length > 0 || strangers.some(({ status }) => status === 'left out');
   if (options.write) writeSummary(results, groups, failed);
-  if (results.length === 0) say('no client was tried\n');
+  if (results.length === 0) say('no client was tested\n');
   return !failed && results.length > 0 && !(options['require-all'] && someLeftOut);
 }
 
-/** Measures with the time-outs that the clients have by default. */
+/** Measures contention with the clients' default timeouts. */
 async function measureContention(clients: number): Promise<boolean> {
   await using bed = await TestBed.start();
   let allRight = true;
@@ -108,7 +108,7 @@ async function measureContention(clients: number): Promise<boolean> {
       key: Buffer.from(`contended by ${client}`).toString('base64'),
       prefix: '',
     };
-    // Connections and compilers get warm.
+    // Warm up the connections and JIT compilers.
     await contend(
       { ...set, key: Buffer.from(`warms ${client} up`).toString('base64') },
       { clients, updates: 2 },
@@ -122,7 +122,7 @@ async function measureContention(clients: number): Promise<boolean> {
       (latenciesMs[Math.ceil(latenciesMs.length * share) - 1] ?? 0).toFixed(0);
     say(
       `${client}: ${errors.length} of ${latenciesMs.length} updates failed; ms: median ${at(0.5)}, p99 ${at(0.99)}, ` +
-        `longest ${at(1)}; ${seconds.toFixed(1)} s in all${problem === undefined ? '' : `; ${problem}`}\n`,
+        `longest ${at(1)}; ${seconds.toFixed(1)} s total${problem === undefined ? '' : `; ${problem}`}\n`,
     );
   }
   return allRight;
@@ -133,19 +133,19 @@ const end = '<!-- end of conformance -->';
 
 function writeSummary(results: readonly ClientResult[], groups: readonly Group[], failed: boolean): void {
   if (failed || options.case !== '' || results.length < languages.length) {
-    say('the summary is written when all clients have passed all cases\n');
+    say('the summary is written only if all clients pass all cases\n');
     process.exitCode = 1;
     return;
   }
   const text = readFileSync(readme, 'utf8');
   const from = text.indexOf(begin);
   const to = text.indexOf(end);
-  if (from < 0 || to < from) throw new Error(`${readme} has no place for the summary: ${begin} ... ${end}`);
+  if (from < 0 || to < from) throw new Error(`${readme} lacks the summary markers: ${begin} ... ${end}`);
   const before = text.slice(0, from + begin.length);
   writeFileSync(readme, `${before}\n\n${markdownSummary(results, groups)}\n\n${text.slice(to)}`);
 }
 
-/** What earlier runs have found, one client each or several. */
+/** Reads the results of earlier runs, keeping the last result for each client. */
 function readResults(paths: readonly string[]): readonly ClientResult[] {
   const results = paths.flatMap(
     (path) => (JSON.parse(readFileSync(path, 'utf8')) as { clients: readonly ClientResult[] }).clients,
@@ -174,6 +174,6 @@ if (options.list) {
   if (!(await measureContention(Number(options.contend)))) process.exitCode = 1;
 } else if (!(await conform(groups))) process.exitCode = 1;
 
-// Node's own cleanup can spin for ever on handles of connections that were reset.
+// Exit explicitly, because Node's cleanup can spin forever on the handles of reset connections.
 await new Promise((resolve) => process.stdout.write('', resolve));
 process.exit();

@@ -1,7 +1,4 @@
-/**
- * Changes who owns the keys of the test bed's cluster, as an operator does with `kindred cluster`, and takes that back for the
- * next case.
- */
+/** Runs membership changes on the test bed, as an operator does with `kindred cluster`, and undoes them for the next case. */
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,11 +13,10 @@ import { RealNode, until } from '../../test/support/clusters/real-cluster.ts';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 
-/** What is planned, and then applied. */
 export interface Change {
-  /** By the id of the member: 0.1 to 10. All have 1 when a case begins. */
+  /** Weights from 0.1 to 10, by member ID. Every member has weight 1 when a case starts. */
   readonly weights?: Readonly<Record<string, number>> | undefined;
-  /** The node that joins, or leaves. It is no member when a case begins. */
+  /** The node to add or remove. It isn't a member when a case starts. */
   readonly add?: readonly 'n4'[] | undefined;
   readonly remove?: readonly 'n4'[] | undefined;
 }
@@ -39,7 +35,7 @@ export class MemberChanges {
   #underWay: Promise<unknown> = Promise.resolve();
   #joined = 0;
 
-  /** `asked`: the member that all is asked of. `flags`: of `kindred server`, for nodes that join. */
+  /** `asked` is the member that receives all requests. `flags` are the `kindred server` flags for joining nodes. */
   constructor(
     asked: RealNode,
     directory: string,
@@ -55,13 +51,13 @@ export class MemberChanges {
     this.#cluster = createClient(ClusterServiceDefinition, asked.channel);
   }
 
-  /** Where clients reach the node that has joined. */
+  /** The client address of the node that joined. */
   get address(): string {
     if (this.#fourth === undefined) throw new Error('n4 has not joined');
     return `127.0.0.1:${this.#fourth.ports.client}`;
   }
 
-  /** Resolves when the change has ended. A node that was removed is gone then. */
+  /** Resolves once the change has finished and any removed node has exited. */
   apply(change: Change): Promise<void> {
     this.#mayDiffer = true;
     const applied = this.#apply(change);
@@ -78,10 +74,10 @@ export class MemberChanges {
     if (remove.length > 0) await this.#fourthGone();
   }
 
-  /** Three members of the same weight, whatever a case has done or left half done. */
+  /** Restores three members of equal weight, even if a case left a change unfinished. */
   async undo(): Promise<void> {
     if (!this.#mayDiffer) return;
-    // A case that failed has not waited for its change.
+    // A failed case may not have waited for its change.
     await this.#underWay;
     await this.#ended();
     const members = (await this.#members()).filter(({ state }) => state === MemberState.MEMBER_STATE_MEMBER);
@@ -111,7 +107,7 @@ export class MemberChanges {
     }, withinMs);
   }
 
-  /** Starts it with an empty directory: no cluster takes the data of a node that was removed. */
+  /** Starts n4 with an empty directory, because a cluster rejects the data of a removed node. */
   async #startFourth(): Promise<void> {
     const [client = 0, peer = 0, http = 0] = await freePorts(3);
     const data = join(this.#directory, `n4-${++this.#joined}`);
@@ -131,10 +127,10 @@ export class MemberChanges {
     node.start();
     const isWaiting = async (): Promise<boolean> => (await this.#members()).some(({ id }) => id === 'n4');
     const ended = node.exited.then((code) => {
-      throw new Error(`n4 ended with ${code}:\n${node.log}`);
+      throw new Error(`n4 exited with ${code}:\n${node.log}`);
     });
     await Promise.race([until(isWaiting, withinMs), ended]);
-    // What becomes of it later is judged where it matters.
+    // A later exit is handled elsewhere.
     ended.catch(() => undefined);
   }
 

@@ -1,4 +1,4 @@
-/** Started before a node, it has the node load the server with a bug: `node --import './clients/conformance/mutate.ts?name=NAME'`. */
+/** Preloaded into a node to plant a bug in the server: `node --import './clients/conformance/mutate.ts?name=NAME'`. */
 
 import { applyVersion } from '../../test/simulation/broken/apply-version.ts';
 import { mutationOf } from './mutations.ts';

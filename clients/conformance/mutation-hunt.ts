@@ -1,4 +1,4 @@
-/** Plays the suite against servers with a bug in them: each must make a case fail. */
+/** Runs the suite against servers with planted bugs. Each bug must make a case fail. */
 
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -9,7 +9,7 @@ import { failuresOf } from './report.ts';
 import { runClient } from './suite.ts';
 import { TestBed } from './test-bed.ts';
 
-/** With the first client that can be tried here. True when every mutation was found. */
+/** Uses the first available client. Returns true if the suite caught every mutation. */
 export async function huntMutations(
   chosen: readonly Mutation[],
   groups: readonly Group[],
@@ -20,7 +20,7 @@ export async function huntMutations(
   for (const mutation of chosen) {
     const failures = await hunt(mutation, groups, clients);
     if (failures === undefined) {
-      say('no client can be tried here\n');
+      say('no client can run on this machine\n');
       return false;
     }
     if (failures.length > 0) found++;

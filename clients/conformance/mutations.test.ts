@@ -1,4 +1,4 @@
-/** That each mutation makes a case fail is the work of `npm run conformance -- --mutate all`. Here: they still fit. */
+/** Checks that the mutations still apply. `npm run conformance -- --mutate all` checks that each one makes a case fail. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { loadGroups } from './case-file.ts';
 import { mutationOf, mutations } from './mutations.ts';
 
 test.for(mutations.map((mutation) => [mutation.name, mutation] as const))(
-  '%s changes the server, and names groups that there are',
+  '%s changes the server and names existing groups',
   ([, mutation]) => {
     for (const file of filesOf(mutation)) {
       const source = readFileSync(join(root, file), 'utf8');
@@ -21,6 +21,6 @@ test.for(mutations.map((mutation) => [mutation.name, mutation] as const))(
   },
 );
 
-test('an unknown name lists those that there are', () => {
+test('rejects an unknown name and lists the valid ones', () => {
   expect(() => mutationOf('nobody')).toThrow('wrong-code');
 });

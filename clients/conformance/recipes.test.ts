@@ -1,5 +1,5 @@
 /**
- * The recipes of clients/recipes/README.md that this machine can run: bare stubs in languages that have no client here.
+ * Runs the recipes in clients/recipes/README.md, which use plain gRPC stubs in languages that have no Kindred client.
  *
  * @module-tag slow
  */
@@ -9,9 +9,9 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { RealCluster } from '../../test/support/clusters/real-cluster.ts';
 import { root, runCommand } from '../../tools/command.ts';
 
-/** What a recipe's script exits with where a tool that it needs is not installed. */
+/** The exit code of a recipe's script when a required tool isn't installed. */
 const toolMissing = 3;
-/** A C++ compiler takes half a minute for generated code, on a machine that does nothing else. */
+/** Compiling the generated C++ takes half a minute even on an idle machine. */
 const withinMs = 580_000;
 
 let cluster: RealCluster;

@@ -1,4 +1,4 @@
-/** What a run found: the table of clients by groups of cases, the failures in full, and the same as JSON. */
+/** Formats the results of a run. */
 
 import Table from 'cli-table3';
 import type { Group } from './case-file.ts';
@@ -7,7 +7,7 @@ import type { Language } from './languages.ts';
 export interface CaseResult {
   readonly group: string;
   readonly title: string;
-  /** `known`: it failed, as it is known to. `unexpected`: it is known to fail, and passed. */
+  /** `known` is an expected failure. `unexpected` is a case that was expected to fail but passed. */
   readonly status: 'passed' | 'failed' | 'known' | 'unexpected';
   readonly problem: string | undefined;
   readonly ms: number;
@@ -20,7 +20,7 @@ export interface ClientResult {
   readonly cases: readonly CaseResult[];
 }
 
-/** A client that was not tried, and why. */
+/** A skipped client and the reason. */
 export interface LeftOut {
   readonly client: Language;
   readonly why: string;
@@ -30,7 +30,7 @@ export function failuresOf({ cases }: ClientResult): readonly CaseResult[] {
   return cases.filter(({ status }) => status === 'failed' || status === 'unexpected');
 }
 
-/** One row a client, one column a group: `12` of 12, or `11/12`. */
+/** Returns one row per client and one column per group. A cell is `12` if all 12 cases passed, and otherwise `11/12`. */
 function rowsOf(results: readonly ClientResult[], groups: readonly Group[]): readonly (readonly string[])[] {
   return results.map(({ client, version, cases }) => [
     `${client} ${version}`,
@@ -42,7 +42,7 @@ function rowsOf(results: readonly ClientResult[], groups: readonly Group[]): rea
   ]);
 }
 
-/** For a terminal: one row a group, because there are more groups than clients. */
+/** Formats a table with one row per group, because there are more groups than clients. */
 export function terminalTable(results: readonly ClientResult[], groups: readonly Group[]): string {
   const rows = rowsOf(results, groups);
   const table = new Table({
@@ -63,12 +63,12 @@ export function markdownSummary(results: readonly ClientResult[], groups: readon
   return `These clients pass all ${count} cases: ${clients.join(', ')}.`;
 }
 
-/** Each failure with its problem, and who was left out and why. */
+/** Describes each failure and each skipped client. */
 export function failureText(results: readonly ClientResult[], leftOut: readonly LeftOut[]): string {
   const failures = results.flatMap((result) =>
     failuresOf(result).map(({ title, problem, status }) =>
       status === 'unexpected'
-        ? `UNEXPECTED ${result.client}, ${title}: passes, and known-failures.json says that it fails\n`
+        ? `UNEXPECTED ${result.client}, ${title}: passed, but is listed in known-failures.json\n`
         : `FAILED ${result.client}, ${title}:\n  ${problem?.replaceAll('\n', '\n  ')}\n`,
     ),
   );

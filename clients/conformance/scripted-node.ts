@@ -1,6 +1,6 @@
 /**
- * A server that answers get, put and delete as a case tells it to, for what healthy nodes cannot be brought to: a full disk, an
- * overload, one failure after another. It remembers what it was asked.
+ * A fake server that responds to get, put and delete from a script, and records the requests. It simulates conditions that are hard
+ * to produce on real nodes, such as a full disk, overload or a series of failures.
  */
 
 import {
@@ -25,13 +25,13 @@ import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { grpcStatusOf } from '../../src/grpc-server/status.ts';
 import type { JsonObject } from './template.ts';
 
-/** One answer. What comes after the last of a script succeeds. */
+/** One scripted response. Requests after the end of the script succeed. */
 export type ScriptedReply =
   | { readonly succeed: true }
   | {
       readonly fail: {
         readonly code: string;
-        /** Without: a failure that something between the client and the node made. */
+        /** If omitted, the failure looks as if it came from a proxy or the network. */
         readonly detail?:
           | {
               readonly reason: string;
@@ -46,11 +46,11 @@ export type ScriptedReply =
 interface Received {
   readonly method: string;
   readonly requestId: string;
-  /** Whether a write says that it may be a repetition. */
+  /** True if a write is flagged as a possible retry. */
   readonly retry: boolean;
-  /** What a gRPC library that retries by itself says of it. */
+  /** The number of earlier attempts that the gRPC library reports. */
   readonly attemptsBefore: number;
-  /** Since the request before. */
+  /** The time since the previous request. */
   readonly afterMs: number;
 }
 
@@ -89,14 +89,14 @@ export class ScriptedNode {
     return `127.0.0.1:${this.port}`;
   }
 
-  /** From now on these are the answers, in order. What was received is forgotten. */
+  /** Sets the next responses, and clears the recorded requests. */
   follow(replies: readonly ScriptedReply[]): void {
     this.#replies = [...replies];
     this.#received = [];
     this.#lastMs = performance.now();
   }
 
-  /** What came since `follow`. */
+  /** The requests received since the last call to `follow`. */
   get received(): readonly JsonObject[] {
     return this.#received.map((each) => ({ ...each }));
   }
@@ -118,7 +118,7 @@ export class ScriptedNode {
       requestSerialize: () => Buffer.alloc(0),
       responseSerialize: (message) => Buffer.from(response.encode(message).finish()),
       responseDeserialize: () => {
-        throw new Error('a server reads no answers');
+        throw new Error('a server never decodes responses');
       },
     });
     const service = {
@@ -163,14 +163,14 @@ export class ScriptedNode {
       return;
     }
     const { code, detail } = reply.fail;
-    const message = 'the script of the case says so';
+    const message = 'scripted failure';
     done(grpcStatusOf({ code: codeOf(code), message, detail: detail && detailOf(detail) }));
   }
 }
 
 function codeOf(name: string): Code {
   const code = Code[name as keyof typeof Code];
-  if (code === undefined) throw new Error(`gRPC has no code ${name}`);
+  if (code === undefined) throw new Error(`unknown gRPC status code ${name}`);
   return code;
 }
 
@@ -178,7 +178,7 @@ function detailOf(
   detail: NonNullable<Extract<ScriptedReply, { fail: unknown }>['fail']['detail']>,
 ): ErrorDetail {
   const reason = ErrorReason[`ERROR_REASON_${detail.reason}` as keyof typeof ErrorReason];
-  if (reason === undefined) throw new Error(`there is no reason ${detail.reason}`);
+  if (reason === undefined) throw new Error(`unknown error reason ${detail.reason}`);
   const outcome = detail.outcome ?? 'UNSPECIFIED';
   return ErrorDetail.fromPartial({
     reason,

@@ -1,4 +1,4 @@
-/** The service configurations that docs/develop/grpc.md offers, in gRPC libraries of two languages that retry by themselves. */
+/** Tests the service configs in docs/develop/grpc.md against the automatic retries of two gRPC libraries. */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -34,7 +34,7 @@ beforeAll(async () => {
 
 afterAll(() => node.close());
 
-/** One put or get with a library that follows the configuration: `OK`, or the name of the code. */
+/** Makes one put or get with the service config, and returns `OK` or the name of the status code. */
 type Call = (config: string, method: 'Get' | 'Put', put: PutRequest) => Promise<string>;
 
 const typescript: Call = async (config, method, put) => {
@@ -58,7 +58,7 @@ const pythonLibrary: Call = async (config, method, put) => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-probe-'));
   const message = join(folder, 'message');
   try {
-    // A get is a put's first field: the key.
+    // A put request also parses as a get, because both have the key as their first field.
     writeFileSync(message, PutRequest.encode(put).finish());
     const { stdout, output } = await runCommand(python, [probe, node.address, config, method, message]);
     return stdout.trim() || output;
@@ -69,10 +69,10 @@ const pythonLibrary: Call = async (config, method, put) => {
 
 const unavailable = { fail: { code: 'UNAVAILABLE' } } as const;
 
-test('TypeScript (grpc-js) retries what the configuration names, and nothing else', () =>
+test('TypeScript (grpc-js) retries only the failures that the config lists', () =>
   retries(typescript));
 
-test('Python (grpcio) does, too', { tags: 'slow' }, async ({ skip }) => {
+test('Python (grpcio) retries only the failures that the config lists', { tags: 'slow' }, async ({ skip }) => {
   if (!existsSync(python)) {
     if (process.env['CONFORMANCE_CLIENTS'] === 'all')
       expect.fail('clients/python/run/setup has not been run');
@@ -114,7 +114,7 @@ async function retries(call: Call): Promise<void> {
     { fail: { code: 'RESOURCE_EXHAUSTED', detail: { reason: 'NODE_OVERLOADED', retryAfterMs: 300 } } },
   ]);
   expect(await call(requestIds, 'Put', put)).toBe('OK');
-  // As the server says in grpc-retry-pushback-ms.
+  // The server requests this delay in grpc-retry-pushback-ms.
   expect(Number(node.received[1]?.['afterMs'])).toBeGreaterThan(290);
 
   node.follow([

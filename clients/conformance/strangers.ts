@@ -1,4 +1,4 @@
-/** Tools that know nothing of Kindred talk to a node through reflection alone: grpcurl, buf curl and ghz, where they are installed. */
+/** Checks that generic gRPC tools (grpcurl, buf curl and ghz, if installed) can call a node using only reflection. */
 
 import { randomBytes } from 'node:crypto';
 import { runCommand } from '../../tools/command.ts';
@@ -7,7 +7,7 @@ import type { TestBed } from './test-bed.ts';
 export interface StrangerResult {
   readonly tool: string;
   readonly status: 'passed' | 'failed' | 'left out';
-  /** What went wrong, or how to get the tool. */
+  /** A description of the failure, or how to install the tool. */
   readonly problem: string | undefined;
 }
 
@@ -15,7 +15,7 @@ interface Stranger {
   readonly tool: string;
   readonly program: string;
   readonly install: string;
-  /** What went wrong, or `undefined`. */
+  /** Returns a description of the failure, if any. */
   readonly talk: (address: string) => Promise<string | undefined>;
 }
 
@@ -81,7 +81,7 @@ const strangers: readonly Stranger[] = [
   },
 ];
 
-/** Each tool in turn. */
+/** Runs each tool sequentially. */
 export async function meetStrangers(bed: TestBed): Promise<readonly StrangerResult[]> {
   // The last case may have left a node down.
   await bed.arrange([]);
@@ -110,7 +110,7 @@ async function putAndGet(
     | { state?: string; versions?: readonly { value?: { data?: string } }[] }
     | undefined;
   const isRight = response?.state === 'STATE_FOUND' && response.versions?.[0]?.value?.data === value;
-  return isRight ? undefined : `Get answered ${get.output}`;
+  return isRight ? undefined : `Get returned ${get.output}`;
 }
 
 function ownKey(): string {

@@ -1,4 +1,4 @@
-/** Plays cases with clients, one client after another, on one cluster. */
+/** Runs the cases with one client at a time on a shared cluster. */
 
 import { relative } from 'node:path';
 import { root } from '../../tools/command.ts';
@@ -12,20 +12,20 @@ import { Testee } from './testee.ts';
 
 export interface SuiteOptions {
   readonly groups: readonly Group[];
-  /** Told of each case as it ends. */
+  /** Called after each case. */
   readonly onCase: (client: Language, result: CaseResult) => void;
   /** Skips the cases after the first one that fails. */
   readonly stopsAtFailure?: boolean;
 }
 
-/** The groups with only the cases whose title contains `text`, without those that have none left. */
+/** Keeps only the cases whose title contains `text`, and drops empty groups. */
 export function groupsWith(groups: readonly Group[], text: string): readonly Group[] {
   return groups
     .map((group) => ({ ...group, cases: group.cases.filter((each) => titleOf(each).includes(text)) }))
     .filter(({ cases }) => cases.length > 0);
 }
 
-/** All cases with one client, or why it cannot be tried. */
+/** Runs all cases with one client, or returns why the client was skipped. */
 export async function runClient(
   client: Language,
   bed: TestBed,
@@ -39,7 +39,7 @@ export async function runClient(
   } catch (error) {
     return {
       client,
-      why: `it is not set up (${relative(root, folderOf(client))}/run/setup does that): ${(error as Error).message}`,
+      why: `the client is not set up (run ${relative(root, folderOf(client))}/run/setup): ${(error as Error).message}`,
     };
   }
   const { hello } = started;
@@ -52,7 +52,7 @@ export async function runClient(
     results.push(result);
     onCase(client, result);
     if (stopsAtFailure && result.status === 'failed') break;
-    // One that has died fails the case it died of, and no other.
+    // Restart a crashed client, so that the crash fails only one case.
     if (testee.hasEnded) ({ testee } = await startTestee(client, bed));
   }
   await testee.end();

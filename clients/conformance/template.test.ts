@@ -1,11 +1,11 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: so cases name variables
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: case files use this syntax for variables
 
 import { expect, test } from 'vitest';
 import { Variables } from './template.ts';
 
 const text = (base64: unknown): string => Buffer.from(String(base64), 'base64').toString();
 
-test('keys are the own of a case, data is text, and both are base64', () => {
+test('prefixes keys per case, and encodes keys and data as base64', () => {
   const filled = new Variables('case 1/').fill({ key: 'a', value: { data: 'hello' }, contentType: 'text' });
   expect(filled).toEqual({
     key: Buffer.from('case 1/a').toString('base64'),
@@ -20,7 +20,7 @@ test('keys are the own of a case, data is text, and both are base64', () => {
   expect([text(range.prefix), text(range.start)]).toEqual(['case 1/', 'case 1/b']);
 });
 
-test('variables hold anything, and are named within texts', () => {
+test('variables hold any value and can be interpolated into strings', () => {
   const variables = new Variables('');
   variables.set('dot', { counter: '1' });
   variables.set('name', 'Ann');
@@ -31,7 +31,7 @@ test('variables hold anything, and are named within texts', () => {
   expect(() => variables.fill('$nobody')).toThrow('$nobody');
 });
 
-test('lists count', () => {
+test('list copies are numbered', () => {
   const filled = new Variables('').fill({ $list: 3, of: { key: 'k${i}', name: '${i}' } });
   expect((filled as { key: string; name: string }[]).map(({ key, name }) => [text(key), name])).toEqual([
     ['k0', '0'],
@@ -40,7 +40,7 @@ test('lists count', () => {
   ]);
 });
 
-test('a copy in a list takes its item of a variable', () => {
+test('each copy in a list selects its own item of a variable', () => {
   const variables = new Variables('');
   variables.set('contexts', ['AA==', 'AQ==']);
   expect(variables.fill({ $list: 2, of: { context: { $item: '$contexts' } } })).toEqual([
@@ -50,7 +50,7 @@ test('a copy in a list takes its item of a variable', () => {
   expect(() => variables.fill({ $list: 3, of: { $item: '$contexts' } })).toThrow('no item 2');
 });
 
-test('a request id is the same for its name, and another for another', () => {
+test('request IDs are equal only for equal names', () => {
   const variables = new Variables('');
   const [a, again, b] = variables.fill([
     { $requestId: 'a' },

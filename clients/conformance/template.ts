@@ -1,19 +1,18 @@
 /**
- * What stands in a case file for what is known only when the case runs: variables, bytes, keys that no other case has, lists.
+ * Expands the placeholders in a case file at run time.
  *
- *     "$name"                            the variable, whatever it holds
- *     "... ${name} ..."                  the variable as text within a text
- *     {"$list": 200, "of": ...}          that many copies, in which ${i} counts from 0
- *     {"$item": "$contexts"}             in a list of copies: the item of the variable with the number ${i}
- *     {"$requestId": "w"}                16 random bytes; the same for the same name within the case
- *     {"$repeat": "x", "times": 1024}    bytes
- *     {"$text": "x", "times": 1024}      text
- *     {"$base64": "AP8="}                bytes
- *     {"$binaryKey": "a"}                a key of the case's own that ends with every byte there is
- *     {"$damaged": "$context"}           the same bytes, but for one bit
+ *     "$name"                            the value of the variable
+ *     "... ${name} ..."                  the variable, interpolated into a string
+ *     {"$list": 200, "of": ...}          a list of copies, in which ${i} counts from 0
+ *     {"$item": "$contexts"}             within a copy, item ${i} of the variable
+ *     {"$requestId": "w"}                16 random bytes, which are the same for each use of the name in a case
+ *     {"$repeat": "x", "times": 1024}    repeated bytes
+ *     {"$text": "x", "times": 1024}      repeated text
+ *     {"$base64": "AP8="}                literal bytes
+ *     {"$binaryKey": "a"}                a key unique to the case that ends with all 256 byte values
+ *     {"$damaged": "$context"}           the same bytes with one bit flipped
  *
- * `key`, `prefix`, `start`, `end` and `data` hold text here and base64 on the wire. A key given as text is made the case's own, and so is a
- * prefix or a bound.
+ * `key`, `prefix`, `start`, `end` and `data` are text in the file and base64 on the wire. All but `data` get a per-case prefix.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -25,7 +24,7 @@ export class Variables {
   readonly #values = new Map<string, Json>();
   readonly #keyPrefix: string;
 
-  /** `keyPrefix`: what makes the keys of the case its own. */
+  /** `keyPrefix` makes the case's keys unique. */
   constructor(keyPrefix: string) {
     this.#keyPrefix = keyPrefix;
   }
@@ -36,11 +35,11 @@ export class Variables {
 
   get(name: string): Json {
     const value = this.#values.get(name);
-    if (value === undefined) throw new Error(`the case names $${name}, which nothing has saved`);
+    if (value === undefined) throw new Error(`the case uses $${name}, which no step has saved`);
     return value;
   }
 
-  /** The template with all that stands for something else replaced. Matchers are left as they are. */
+  /** Expands all placeholders in the template, and leaves matchers unchanged. */
   fill(template: Json): Json {
     return this.#fill(template, undefined, undefined);
   }

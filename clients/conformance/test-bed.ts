@@ -1,4 +1,4 @@
-/** Three real nodes, each behind a proxy that can break its clients' connections. One bed serves all cases of a run. */
+/** Three real nodes, each behind a proxy that can break its client connections. All cases of a run share one test bed. */
 
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,7 @@ import { FaultProxy } from './fault-proxy.ts';
 import { type Change, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
-/** From now on clients under test may do what clients do, and the bed everything. */
+/** Enables access control. Clients under test may read, write and delete, and the test bed is an admin. */
 async function enforcePermissions(channel: Channel): Promise<void> {
   const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE];
   const grants = [{ verbs, bucket: '*', keyPrefix: new Uint8Array(0) }];
@@ -43,7 +43,7 @@ async function enforcePermissions(channel: Channel): Promise<void> {
   });
 }
 
-/** What the cases rely on, beside the bucket `default`. */
+/** The buckets that the cases use, in addition to `default`. */
 const buckets = [
   { name: 'narrow', siblings_warn: 3, siblings_max: 3 },
   { name: 'latest', conflict_policy: 'last-write-wins' },
@@ -56,10 +56,7 @@ const buckets = [
   { name: 'exact', conflict_policy: 'linearizable' },
 ];
 
-/**
- * Nothing heals by itself: a replica that was away stays behind until a read repairs it, so that a case can rely on it. And
- * nodes are found again soon.
- */
+/** Background repair is off, so cases can rely on a replica staying stale until a read repairs it. Nodes reconnect quickly. */
 const settings = [
   `buckets=${JSON.stringify(buckets)}`,
   // Membership changes and scans do work for each partition, even if it is empty.
@@ -72,22 +69,22 @@ const settings = [
   'peers.reconnect_ms=50',
   'peers.reconnect_ms_max=300',
   'timeouts.drain_ms=4000',
-  // A machine that is busy with something else is no overload.
+  // Don't treat a busy test machine as overload.
   'limits.queue_ms_max=5000',
 ];
 
-/** Where files cost no disk: what a disk makes of a write is not the clients' business, and time is. */
+/** Prefer an in-memory file system, because the cases don't test durability and some are sensitive to timing. */
 const memory = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
 const names: readonly NodeName[] = ['n1', 'n2', 'n3'];
-/** On a machine that compiles five clients at the same time a process takes half a minute to start. */
+/** A process can take half a minute to start while the machine is compiling five clients. */
 const wholeWithinMs = 120_000;
 
 export class TestBed {
   readonly #cluster: RealCluster;
   readonly #proxies: ReadonlyMap<NodeName, FaultProxy>;
   readonly scripted: ScriptedNode;
-  /** What the clients under test are started with. */
+  /** The environment variables for the clients under test. */
   readonly environment: TesteeEnvironment;
   readonly #members: MemberChanges;
   readonly #running = new Set<NodeName>(names);
@@ -107,7 +104,7 @@ export class TestBed {
     this.#members = members;
   }
 
-  /** `nodeFlags`: of the processes' Node, before the program. `isSecure`: nodes ask for TLS and certificates, and enforce permissions. */
+  /** `nodeFlags` are passed to Node.js. With `isSecure`, the nodes require TLS and client certificates, and enforce permissions. */
   static async start(nodeFlags: readonly string[] = [], isSecure = false): Promise<TestBed> {
     const flags = settings.flatMap((setting) => ['--set', setting]);
     const directory = mkdtempSync(join(memory, 'kindred-conformance-'));
@@ -140,7 +137,7 @@ export class TestBed {
     } catch (error) {
       const logs = bed.logs(5);
       await bed[Symbol.asyncDispose]();
-      throw new Error(`the cluster does not come up:\n${logs}`, { cause: error });
+      throw new Error(`the cluster failed to start:\n${logs}`, { cause: error });
     }
     return bed;
   }
@@ -149,13 +146,13 @@ export class TestBed {
     return names;
   }
 
-  /** `n1`: the node's proxy. `direct n1`: the node itself. `n4`: the one that has joined. `scripted`: the scripted node. */
+  /** Resolves an endpoint name: `n1` (the node's proxy), `direct n1` (the node itself), `n4` (the joined node) or `scripted`. */
   endpoint(text: string): string {
     if (text === 'scripted') return this.scripted.address;
     if (text === 'n4') return this.#members.address;
     const [first = '', second] = text.split(' ');
     const name = names.find((each) => each === (second ?? first));
-    if (name === undefined) throw new Error(`there is no endpoint "${text}"`);
+    if (name === undefined) throw new Error(`unknown endpoint "${text}"`);
     return first === 'direct' ? `127.0.0.1:${this.node(name).ports.client}` : this.proxy(name).address;
   }
 
@@ -172,7 +169,7 @@ export class TestBed {
     switch (what) {
       case 'kill':
         this.#running.delete(name);
-        // A process that is stopped dies of SIGKILL all the same.
+        // SIGKILL also ends a paused process.
         this.#paused.delete(name);
         await node.kill('SIGKILL');
         return;
@@ -202,7 +199,7 @@ export class TestBed {
     await this.#members.apply(change);
   }
 
-  /** No faults, the first owners, and just these nodes down, as the others know. */
+  /** Clears all faults, restores the original members, and waits until the cluster sees exactly these nodes as down. */
   async arrange(down: readonly NodeName[]): Promise<void> {
     for (const proxy of this.#proxies.values()) await proxy.heal();
     const wasPaused = this.#paused.size > 0;
@@ -219,7 +216,7 @@ export class TestBed {
     if (wasPaused || toKill.length > 0 || toStart.length > 0) await this.#whole();
   }
 
-  /** The end of what each node has logged, for a report. */
+  /** Returns the last lines of each node's log. */
   logs(linesEach: number): string {
     return this.#cluster.nodes
       .map((node) => `${node.id}:\n${node.log.trimEnd().split('\n').slice(-linesEach).join('\n')}`)
@@ -234,7 +231,7 @@ export class TestBed {
     rmSync(this.#cluster.directory, { recursive: true, force: true });
   }
 
-  /** Waits for map 2, which comes by itself for the linearizable bucket: cases rely on one map from their first step to their last. */
+  /** Waits for map 2, which the linearizable bucket triggers automatically, so that the map doesn't change during a case. */
   async #settled(): Promise<void> {
     for (const name of names) {
       await until(async () => {
@@ -244,7 +241,9 @@ export class TestBed {
     }
   }
 
-  /** Waits until each running node reaches just the nodes that run. One alone is never ready, but serves ONE. */
+  /**
+   * Waits until each running node sees exactly the running nodes. Readiness won't do: a lone node is never ready, but serves ONE.
+   */
   async #whole(): Promise<void> {
     const running = names.filter((name) => this.#running.has(name));
     const away = names.filter((name) => !this.#running.has(name));

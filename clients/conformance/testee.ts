@@ -1,6 +1,6 @@
 /**
- * One client under test: a process that reads operations from its standard input and writes what came of them to its standard
- * output, one JSON object a line (README.md describes them all). Answers come in any order, matched by id.
+ * A client under test: a process that reads operations from stdin and writes results to stdout, one JSON object per line (see
+ * README.md). Responses may arrive in any order, and are matched by ID.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -12,9 +12,9 @@ import type { JsonObject } from './template.ts';
 
 export type Response = { readonly ok: JsonObject } | { readonly error: JsonObject };
 
-/** No operation takes longer: the clients' own time-outs are below. */
+/** This is longer than any of the clients' own timeouts. */
 const responseWithinMs = 90_000;
-/** A testee of an interpreter or a virtual machine under load takes its time to start. */
+/** An interpreter or virtual machine can be slow to start under load. */
 const helloWithinMs = 60_000;
 const endWithinMs = 5_000;
 const logKept = 20_000;
@@ -33,7 +33,7 @@ export class Testee {
     folder: string,
     environment: TesteeEnvironment,
   ) {
-    // A process group of its own: a build tool that starts the testee must not outlive it.
+    // Use a separate process group, so that a build tool that launches the client can be killed with it.
     this.#child = spawn(command, flags, {
       cwd: folder,
       detached: true,
@@ -46,7 +46,7 @@ export class Testee {
     });
     this.#ended = new Promise((resolve) => {
       this.#child.once('error', (error) => resolve(error.message));
-      this.#child.once('exit', (code, signal) => resolve(`ended with ${code ?? signal}`));
+      this.#child.once('exit', (code, signal) => resolve(`exited with ${code ?? signal}`));
     });
     this.#child.stdin?.on('error', () => undefined);
     this.#child.stderr?.on('data', (text: Buffer) => {
@@ -57,7 +57,7 @@ export class Testee {
     }
   }
 
-  /** Starts the program and waits until it has said who it is. */
+  /** Starts the program and waits for its response to `hello`. */
   static async start(
     command: string,
     flags: readonly string[],
@@ -68,14 +68,14 @@ export class Testee {
     try {
       const response = await testee.ask({ op: 'hello' }, helloWithinMs);
       if ('ok' in response) return { testee, hello: response.ok };
-      throw new Error(`${command} does not say hello: ${JSON.stringify(response)}`);
+      throw new Error(`${command} failed the hello operation: ${JSON.stringify(response)}`);
     } catch (error) {
       await testee.end();
       throw error;
     }
   }
 
-  /** The number that the next question gets. */
+  /** The ID of the next request. */
   get nextId(): number {
     return this.#id + 1;
   }
@@ -84,7 +84,7 @@ export class Testee {
     return this.#child.pid;
   }
 
-  /** What it has written to its standard error, its last part. */
+  /** The tail of the process's stderr. */
   get log(): string {
     return this.#log;
   }
@@ -93,27 +93,27 @@ export class Testee {
     return this.#child.exitCode !== null || this.#child.signalCode !== null;
   }
 
-  /** Sends one operation. Throws when no answer comes. */
+  /** Sends one operation. Throws if no response arrives. */
   async ask(operation: JsonObject, withinMs: number = responseWithinMs): Promise<Response> {
     const id = ++this.#id;
     const response = new Promise<Response>((resolve) => this.#waiting.set(id, resolve));
     this.#child.stdin?.write(`${JSON.stringify({ id, ...operation })}\n`);
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<string>((resolve) => {
-      timer = setTimeout(() => resolve(`has not answered within ${withinMs} ms`), withinMs);
+      timer = setTimeout(() => resolve(`did not respond within ${withinMs} ms`), withinMs);
     });
     const outcome = await Promise.race([response, late, this.#ended]);
     clearTimeout(timer);
     this.#waiting.delete(id);
     if (typeof outcome !== 'string') return outcome;
     const misplaced =
-      this.#unexpectedLines === 0 ? '' : `, ${this.#unexpectedLines} lines of its output were no answers`;
+      this.#unexpectedLines === 0 ? '' : `, ${this.#unexpectedLines} lines of its output were not responses`;
     throw new Error(
-      `the testee ${outcome}, asked for ${operation['op']}${misplaced}\n${this.#log}`.trimEnd(),
+      `the client under test ${outcome} during ${operation['op']}${misplaced}\n${this.#log}`.trimEnd(),
     );
   }
 
-  /** Closes its input, and makes sure that it ends. */
+  /** Closes stdin, and kills the process if it doesn't exit in time. */
   async end(): Promise<void> {
     this.#child.stdin?.end();
     let timer: NodeJS.Timeout | undefined;
@@ -126,7 +126,7 @@ export class Testee {
     try {
       process.kill(-this.#child.pid, 'SIGKILL');
     } catch {
-      // It has ended meanwhile.
+      // The process has already exited.
     }
     await this.#ended;
   }

@@ -12,7 +12,7 @@ function start(): { env: FakeEnv; work: BackgroundWork; requests: { inFlight: nu
   return { env, work, requests };
 }
 
-/** Lets a loop take one key after another, and counts those that it got. */
+/** Starts a loop that takes one key at a time, and counts the keys granted. */
 function takeForEver(work: BackgroundWork, kind: 'urgent' | 'comparison' | 'rebuild'): { keys: number } {
   const taken = { keys: 0 };
   const loop = async (): Promise<void> => {
@@ -41,7 +41,7 @@ test('an idle node gives each class its full rate', async () => {
   work.stop();
 });
 
-test('a node full of requests gives the floor, and the full rate again when they have gone', async () => {
+test('a fully loaded node grants the minimum rate, and the full rate once the load is gone', async () => {
   const { env, work, requests } = start();
   requests.inFlight = 100;
   await pass(env, 200);
@@ -57,12 +57,12 @@ test('a node full of requests gives the floor, and the full rate again when they
   const before = urgent.keys;
   await pass(env, 1_000);
   expect(urgent.keys - before).toBeGreaterThan(900);
-  // Hints wait for their turn all the time: the comparison goes on, slower.
+  // Hint replay is always waiting, so anti-entropy continues at a lower rate.
   expect(exchange.keys).toBeLessThan(urgent.keys);
   work.stop();
 });
 
-test('a late event loop counts as load', async () => {
+test('event-loop delay counts as load', async () => {
   const { env, work } = start();
   await pass(env, 1_000);
   expect(work.load).toBe(0);
@@ -79,7 +79,7 @@ test('a late event loop counts as load', async () => {
   work.stop();
 });
 
-test('bytes are held back as keys are, and those behind wait their turn', async () => {
+test('throttles bytes as well as keys, and serves waiters in order', async () => {
   const { env, work } = start();
   const order: string[] = [];
   const throttle = work.throttle('urgent');
@@ -94,7 +94,7 @@ test('bytes are held back as keys are, and those behind wait their turn', async 
   work.stop();
 });
 
-test('after a stop nobody waits, and no timer is left', async () => {
+test('a stop releases all waiters and cancels all timers', async () => {
   const { env, work } = start();
   const throttle = work.throttle('comparison');
   await throttle.take(100_000, 0);

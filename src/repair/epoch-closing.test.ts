@@ -31,7 +31,7 @@ class Ground {
     { graceMs: 10, longClock: 3 },
   );
 
-  /** Long enough for all steps. */
+  /** Runs enough exchanges to complete all steps. */
   compare(): void {
     for (let times = 0; times < 12; times++) {
       this.nowMs += 10;
@@ -44,7 +44,7 @@ class Ground {
   }
 }
 
-test('old epochs are closed after the comparisons, and not after a new map or a damaged record', () => {
+test('compacts old epochs after the exchanges, but not after a new map or a corrupt record', () => {
   const ground = new Ground();
   expect(ground.entriesLeft).toBe(3);
   ground.compare();
@@ -57,7 +57,7 @@ test('old epochs are closed after the comparisons, and not after a new map or a 
   expect(ground.entriesLeft).toBe(3);
 });
 
-test('a long clock asks for the format in which it could be short, once', () => {
+test('a long clock requests the newer storage format once', () => {
   const ground = new Ground();
   ground.identity.writtenFormat = closedEpochsFormat - 1;
   let asked = 0;

@@ -16,8 +16,8 @@ const store = (replica: number, newestEpoch: number, keepsHints = false): ToldSt
   keepsHints,
 });
 
-describe('of which epochs all writes are known', () => {
-  /** A node with one peer, which has told its store, and begins to wait at 0. */
+describe('CompleteHistory', () => {
+  /** Returns the history of a node whose only peer has reported its store. The wait starts at time 0. */
   function waiting(): CompleteHistory {
     const history = new CompleteHistory({ graceMs });
     history.isStoreOf('b', 2, 5);
@@ -25,7 +25,7 @@ describe('of which epochs all writes are known', () => {
     return history;
   }
 
-  test('a grace, no hints, and one more comparison', () => {
+  test('completes an epoch after a grace period, an exchange with no hints left, and a second exchange', () => {
     const history = waiting();
     history.compared('b', 900, store(2, 9));
     history.advance(1_100, ['b'], quiet);
@@ -38,17 +38,17 @@ describe('of which epochs all writes are known', () => {
     expect(history.step).toBe('hints');
     history.advance(1_300, ['b'], quiet);
     expect(history.step).toBe('records');
-    // It began before the other one had ended.
+    // This exchange started before the previous one ended.
     history.compared('b', 1_250, store(2, 9));
     history.advance(1_400, ['b'], quiet);
     expect(history.completeTo(2)).toBe(0);
     history.compared('b', 1_400, store(2, 9));
     history.advance(1_500, ['b'], quiet);
-    // What was opened during the wait has to wait itself.
+    // Epochs opened during the wait need another cycle.
     expect(history.completeTo(2)).toBe(5);
   });
 
-  test('a store that was replaced counts but for its newest epoch, until it comes back', () => {
+  test('completes all but the newest epoch of a replaced store, until the store returns', () => {
     const history = new CompleteHistory({ graceMs });
     const rounds = (fromMs: number): void => {
       for (let ms = fromMs; ms < fromMs + 3_000; ms += 100) {
@@ -65,7 +65,7 @@ describe('of which epochs all writes are known', () => {
   });
 });
 
-test('a store that clocks name and no member has is complete but for its newest epoch', () => {
+test('completes all but the newest epoch of a store that appears in clocks but on no member', () => {
   const history = new CompleteHistory({ graceMs });
   const rounds = (fromMs: number): void => {
     for (let ms = fromMs; ms < fromMs + 3_000; ms += 100) {
@@ -75,7 +75,7 @@ test('a store that clocks name and no member has is complete but for its newest 
   };
   rounds(0);
   expect(history.completeTo(2)).toBe(0);
-  // All members have to tell what they have first, because it might be a new one.
+  // The store might be new, so all members must report theirs first.
   rounds(3_000);
   expect(history.completeTo(2)).toBe(0);
   rounds(6_000);
@@ -84,8 +84,8 @@ test('a store that clocks name and no member has is complete but for its newest 
   expect(history.completeTo(3)).toBe(1);
 });
 
-/** Three replicas of one key, of which one ends uncleanly before each write. */
-test('after 10,000 unclean ends and 100 replaced nodes a key can be written, and its context is short', () => {
+/** Simulates three replicas of one key. One of them crashes before each write. */
+test('keeps a key writable and its context short after 10,000 crashes and 100 node replacements', () => {
   const stores = [1, 2, 3];
   const epochs = new Map<number, number>();
   const lost: number[] = [];
@@ -96,7 +96,7 @@ test('after 10,000 unclean ends and 100 replaced nodes a key can be written, and
   const own = (at: number): OwnReplica => {
     const replica = stores[at] as number;
     const nextEpoch = (): number => {
-      // As after a start: what is left of a leased block is given up.
+      // A restart discards the rest of the leased block of epochs.
       const next = (epochs.get(replica) ?? 0) + 10_000;
       epochs.set(replica, next);
       return next;

@@ -54,7 +54,7 @@ test.each([
   [0, 0, 10, false, false],
   [0, 20, 10, false, true],
 ])(
-  'a hint with mark %i, collected at %i, store created at %i, newer than the tombstones: %s',
+  'a hint with watermark %i, collected at %i, store created at %i, newer than the tombstones: %s',
   (receiverMark, collectedMark, bornMark, outlives, expected) => {
     expect(isHintOutdated({ receiverMark, collectedMark, bornMark }, () => outlives)).toBe(expected);
   },

@@ -25,7 +25,7 @@ const ended = (startedAtMs: number, over: Partial<EndedExchange> = {}): EndedExc
   ...over,
 });
 
-test('a comparison ripens a grace after its end, half a grace after the mark was noted, and settles an eighth later', () => {
+test('an exchange matures after the grace period, and settles an eighth of the period after it is relied on', () => {
   let kept: PeerExchanges = withEnded(noExchanges, ended(1_000), graceMs);
   expect(withOwnMark(kept, 500, 1_809, graceMs)).toBe(kept);
   kept = withOwnMark(kept, 500, 1_810, graceMs);
@@ -34,7 +34,7 @@ test('a comparison ripens a grace after its end, half a grace after the mark was
   expect(matureExchange(kept, 2_609, graceMs)).toBeUndefined();
   const mature = matureExchange(kept, 2_610, graceMs);
   expect(collectableBefore(kept)).toBeUndefined();
-  if (mature === undefined) throw new Error('it is ripe');
+  if (mature === undefined) throw new Error('expected a mature exchange');
   kept = relyOn(kept, mature, 2_620, graceMs);
   expect(kept.maturing).toEqual([]);
   expect(collectableBefore(kept)).toBe(1_000);
@@ -42,13 +42,13 @@ test('a comparison ripens a grace after its end, half a grace after the mark was
   expect(settledExchange(kept, 2_820, graceMs)).toMatchObject({ startedAtMs: 1_000, ownMark: 500 });
 });
 
-test('a mark that is noted late delays: hints that were kept in between are honest', () => {
+test('a watermark that is recorded late delays maturity, so that hints from the delay stay valid', () => {
   const kept = withOwnMark(withEnded(noExchanges, ended(1_000), graceMs), 500, 9_000, graceMs);
   expect(matureExchange(kept, 9_799, graceMs)).toBeUndefined();
   expect(matureExchange(kept, 9_800, graceMs)).toBeDefined();
 });
 
-test('what is relied on goes on being relied on while later ones ripen', () => {
+test('an exchange stays relied on while later ones mature', () => {
   let kept: PeerExchanges = noExchanges;
   for (const at of [1_000, 1_050, 1_100, 1_200]) kept = withEnded(kept, ended(at), graceMs);
   expect(kept.maturing.map((each) => each.startedAtMs)).toEqual([1_000, 1_100, 1_200]);
@@ -69,8 +69,8 @@ const handshake = { formerReplicaId: 0, formerMark: 0 };
 
 test.each([
   ['the same process again', { ...process, ...handshake }, true],
-  ['a later process over the store', { ...process, ...handshake, generation: 2, openedAtMark: 100 }, true],
-  ['a store that was put back', { ...process, ...handshake, generation: 2, openedAtMark: 99 }, false],
+  ['a later process with the same store', { ...process, ...handshake, generation: 2, openedAtMark: 100 }, true],
+  ['a rolled-back store', { ...process, ...handshake, generation: 2, openedAtMark: 99 }, false],
   ['a new empty store', { replicaId: 8, generation: 2, openedAtMark: 0, ...handshake }, false],
   [
     'a copy of a later state under a new id',
@@ -82,31 +82,31 @@ test.each([
     { replicaId: 8, generation: 2, openedAtMark: 300, formerReplicaId: 7, formerMark: 99 },
     false,
   ],
-])('what was compared still holds: %s', (_name, store, holds) => {
+])('checks whether an exchange still holds for %s', (_name, store, holds) => {
   expect(stillHolds(ended(1), store)).toBe(holds);
   const kept = withEnded(noExchanges, ended(1), graceMs);
   expect(stillValid(kept, store) === kept).toBe(holds);
-  // The fence says the same, but for an empty store, which is welcome.
+  // The fence agrees, except that it accepts an empty store.
   const outdated = isOutdated(store, (id) => (id === 7 ? { process, mark: 100 } : undefined), undefined);
   const isEmpty = store.replicaId === 8 && store.formerReplicaId === 0;
   expect(outdated).toBe(!holds && !isEmpty);
 });
 
 test.each([
-  ['an older disk of the node, under an id of which nothing was relied on', 6, 99, 0, 0, true],
-  ['a copy of one', 9, 99, 6, 99, true],
-  ['the store that took a new id over what was relied on', 8, 100, 0, 0, false],
+  ['an older disk whose ID was never relied on', 6, 99, 0, 0, true],
+  ['a copy of an older disk', 9, 99, 6, 99, true],
+  ['the relied-on data under a new ID', 8, 100, 0, 0, false],
   ['a new and empty store', 9, 0, 0, 0, false],
-  ['a new store that was started again', 9, 150, 0, 0, false],
+  ['a new store after a restart', 9, 150, 0, 0, false],
 ])(
-  'of one node, what was relied on fences its other stores: %s',
+  'applies the fence of a node to its other stores: %s',
   (_name, replicaId, openedAtMark, formerReplicaId, formerMark, outdated) => {
     const store = { replicaId, generation: 3, openedAtMark, formerReplicaId, formerMark };
     expect(isOutdated(store, () => undefined, { process, mark: 100 })).toBe(outdated);
   },
 );
 
-test('of two fences the stricter stays', () => {
+test('keeps the stricter of two fences', () => {
   const low = { process, mark: 1 };
   const high = { process, mark: 2 };
   expect([stricterFence(undefined, low), stricterFence(low, high), stricterFence(high, low)]).toEqual([

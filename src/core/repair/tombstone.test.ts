@@ -41,7 +41,7 @@ test.each([
     { deadSinceMicros: 9_000_000, ttlMicros: 4_000_000 },
   ],
   [
-    'a later deletion beside an expiry',
+    'an expiry and a later deletion',
     [version({ value, expiresAt: 6_000_000 }), version({ writtenAt: 8_000_000 })],
     { deadSinceMicros: 8_000_000, ttlMicros: 1_000_000 },
   ],
@@ -50,7 +50,7 @@ test.each([
   expect(deathOf({ versions })).toEqual(death);
 });
 
-test('an encoded record tells the same', () => {
+test('gives the same result for an encoded record', () => {
   const requestId = new Uint8Array(16).fill(3);
   for (const versions of [
     [version({ value })],
@@ -80,22 +80,22 @@ test('all conditions hold', () => {
 });
 
 test.each<[string, Partial<TombstoneTimes>, Partial<typeof rules>, Partial<typeof deletion>]>([
-  ['the grace is not over by the clock', {}, { nowMicros: 6_000_000 }, {}],
+  ['the grace period has not passed by the hybrid clock', {}, { nowMicros: 6_000_000 }, {}],
   [
-    'it came in the moment in which the comparison began',
+    'the record arrived exactly when the exchange started',
     { collectableBeforeMs: 100, deletableBeforeMs: 100 },
     {},
     {},
   ],
   [
-    'some home was never compared with',
+    'one replica has never synced',
     { collectableBeforeMs: undefined, deletableBeforeMs: undefined },
     {},
     {},
   ],
-  ['nobody knows when it came', { arrivedAtMs: undefined }, {}, {}],
-  ['it has not been here for the grace', {}, { nowMs: 1_099 }, {}],
-  ['the clock says that it has expired, and the running time does not', {}, {}, { ttlMicros: 1 }],
+  ['the arrival time is unknown', { arrivedAtMs: undefined }, {}, {}],
+  ['the record arrived less than a grace period ago', {}, { nowMs: 1_099 }, {}],
+  ['the record has expired by the clock but not by running time', {}, {}, { ttlMicros: 1 }],
 ])('not collectable: %s', (_name, times, rule, death) => {
   const checked = [
     { ...deletion, ...death },

@@ -81,7 +81,7 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
   };
 }
 
-/** The machine's own, and how many repeating timers run on it. */
+/** Returns the real environment and a count of its repeating timers. */
 function watchedEnv(): { readonly env: Env; readonly timers: () => number } {
   const env = systemEnv();
   let running = 0;
@@ -109,7 +109,7 @@ function watchedEnv(): { readonly env: Env; readonly timers: () => number } {
   };
 }
 
-test('every peer that is up has its turn again and again, one at a time, and nobody else', async () => {
+test('syncs repeatedly with every peer that is up, one at a time, and with no others', async () => {
   const { env, timers } = watchedEnv();
   const { make, a, others, compared, ended, errors, down } = await cluster(env);
   const idle = timers();
@@ -129,7 +129,7 @@ test('every peer that is up has its turn again and again, one at a time, and nob
   expect(counters.keysRepaired).toBe(60);
   expect(await others[0]?.contents()).toEqual(await a.contents());
 
-  // Each is told with a time of its own, later than that of the one before.
+  // Each exchange is reported with a later start time than the previous one.
   expect(ended.length).toBeGreaterThan(10);
   let before = 0;
   for (const { peer, startedAtMs, process, peerMark } of ended) {
@@ -140,17 +140,17 @@ test('every peer that is up has its turn again and again, one at a time, and nob
   }
   const rounds = antiEntropy.rounds();
   expect(rounds.map(({ peer }) => peer)).toEqual(['b', 'c', 'd']);
-  // The stop may have come in the midst of one.
+  // The stop may have interrupted an exchange.
   const compares = expect.stringMatching(/^(equal|stopped)$/);
   expect(rounds.map(({ lastOutcome }) => lastOutcome)).toEqual([compares, undefined, compares]);
 
-  // Stopped, it begins nothing more.
+  // No exchange starts after the stop.
   antiEntropy.compareSoon(nodeId('b'));
   antiEntropy.start();
   expect(timers()).toBe(idle);
 });
 
-test('a peer that never answers does not keep the others from their turn', async () => {
+test('an unresponsive peer does not starve the others', async () => {
   const { make, others, compared } = await cluster();
   const [b] = others as [ComparableReplica];
   b.intercept = () => ({ kind: 'timed-out', sent: true });
@@ -167,7 +167,7 @@ test('a peer that never answers does not keep the others from their turn', async
   expect(tries.every(({ outcome }) => outcome === 'failed')).toBe(true);
 });
 
-test('a peer that comes back does not wait for its next turn', async () => {
+test('syncs early with a peer that comes back', async () => {
   const { make, compared, down } = await cluster();
   down.add('b').add('c').add('d');
   const intervalMs = 20_000;
@@ -177,12 +177,12 @@ test('a peer that comes back does not wait for its next turn', async () => {
   const before = performance.now();
   antiEntropy.compareSoon(nodeId('c'));
   await until(async () => compared.some(({ peer }) => peer === 'c'), intervalMs);
-  // Looked for ten times an interval, and a tenth of it for jitter.
+  // Polling and jitter each add up to a tenth of the interval.
   expect(performance.now() - before).toBeLessThan(intervalMs / 2);
   await antiEntropy.stop();
 });
 
-test('switched off it compares only when somebody asks, and what is asked comes in turn', async () => {
+test('when disabled, runs only requested exchanges, in order', async () => {
   const { env, timers } = watchedEnv();
   const { make, a, others, compared } = await cluster(env);
   await a.write('k', 'v');
@@ -215,13 +215,13 @@ async function repaired(
   const started = operations.start('repair', (run) =>
     runRepair({ env: a.env, antiEntropy, throttle: unthrottled }, all, run),
   );
-  if (started.kind !== 'started') throw new Error('another one runs');
+  if (started.kind !== 'started') throw new Error('another operation is running');
   const { id } = started.operation;
   await until(async () => operations.get(id)?.state !== 'running');
   return { operations, view: operations.get(id) as OperationView };
 }
 
-test('a repair compares with every peer, and says what it did', async () => {
+test('a repair syncs with every peer and reports its results', async () => {
   const all = await cluster();
   for (let i = 0; i < 20; i++) await all.a.write(`k${i}`, 'v');
   const dry = await repaired(all, { dryRun: true });
@@ -240,7 +240,7 @@ test('a repair compares with every peer, and says what it did', async () => {
   expect(await all.others[2]?.contents()).toEqual(await all.a.contents());
 });
 
-test('a repair of one bucket at a slow rate leaves the others, and tells of peers that are away', async () => {
+test('a rate-limited repair of one bucket skips other buckets and reports unavailable peers', async () => {
   const all = await cluster();
   for (let i = 0; i < 10; i++) {
     await all.a.write(`k${i}`, 'v');
@@ -252,12 +252,12 @@ test('a repair of one bucket at a slow rate leaves the others, and tells of peer
   expect(view.counters).toMatchObject({ keys_repaired: 20, peers_skipped: 1 });
   expect(view.detail).toBe('20 keys repaired; not compared with b');
   const taken = (view.finishedAtMicros ?? 0) - view.startedAtMicros;
-  // A tenth of a second's rate is there at once.
+  // The burst allows a tenth of a second's bytes immediately.
   const bytes = view.counters['bytes_exchanged'] as number;
   expect(taken / 1e6).toBeGreaterThan((bytes - 6_000) / 20_000);
 });
 
-test('operations are one at a time of their kind, can be cancelled, fail with a reason, and are forgotten in the end', async () => {
+test('operations run one per kind, can be canceled, report failures and are eventually forgotten', async () => {
   const env = systemEnv();
   const errors: unknown[] = [];
   const operations = new Operations(env, (error) => errors.push(error));
@@ -306,11 +306,11 @@ test('operations are one at a time of their kind, can be cancelled, fail with a 
   expect(operations.get('other-121')).toMatchObject({ state: 'cancelled' });
 });
 
-test('it follows the members of a new map, and begins anew soon what the change has ended', async () => {
+test('follows the members of a new map, and soon retries an exchange that the change interrupted', async () => {
   const { make, setPeers, a, others, compared, ended, errors } = await cluster();
   const [b, c] = others as [ComparableReplica, ComparableReplica];
   setPeers(b.id);
-  // A regular turn would not come within this test.
+  // No scheduled exchange is due during this test.
   const antiEntropy = make(4_000);
   antiEntropy.start();
   await until(async () => ended.length > 0);
@@ -323,7 +323,7 @@ test('it follows the members of a new map, and begins anew soon what the change 
     ['c', undefined],
   ]);
   expect(new Set(antiEntropy.pairs().map(({ peer }) => peer))).toEqual(new Set(['b', 'c']));
-  // The other one has not heard of the map yet.
+  // The peer doesn't have the new map yet.
   antiEntropy.compareSoon(b.id);
   await until(async () => compared.some(({ outcome }) => outcome === 'failed'));
   b.mapNumber = 2;

@@ -335,8 +335,7 @@ export class AntiEntropy implements BackgroundService {
   #laterMs(part: number): number {
     const { env } = this.#deps;
     const jitter = 0.75 + env.random.fraction() / 2;
-    // Stretch the interval in large clusters. Otherwise 100 of 1,000 peers would be due every second, and each exchange costs the
-    // peer an fsync.
+    // Stretch the interval in large clusters: 100 of 1,000 peers would be due each second, and each exchange costs an fsync.
     const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * exchangeMsMin);
     return env.clock.monotonicMs() + part * jitter * intervalMs;
   }

@@ -57,7 +57,7 @@ async function open(
   return { log, map, time, engine, commit };
 }
 
-/** Ended well at 1,010 with b, and ripe. */
+/** Records a successful exchange with `b` at time 1,010 and lets it mature. */
 async function mature(opened: Opened): Promise<void> {
   const { log, time } = opened;
   time.ms = 1_010;
@@ -68,7 +68,7 @@ async function mature(opened: Opened): Promise<void> {
   await log.advance();
 }
 
-test('a comparison confirms at once, and a grace later what arrived before it is collectable, and then deletable', async () => {
+test('an exchange confirms earlier records immediately, then makes them collectable and deletable', async () => {
   const opened = await open();
   const { log, time } = opened;
   expect(log.of(three, [b]).confirmedBeforeMs).toBeUndefined();
@@ -77,12 +77,12 @@ test('a comparison confirms at once, and a grace later what arrived before it is
   expect(log.of(three, [b]).deletableBeforeMs).toBeUndefined();
   time.ms = 2_810;
   expect(log.of(three, [b])).toMatchObject({ deletableBeforeMs: 1_000, collectedMark: 900 });
-  // Of all homes, the one that was never compared with decides.
+  // One replica that has never synced blocks confirmation.
   expect(log.of(three, [b, c]).confirmedBeforeMs).toBeUndefined();
   expect(log.of(two, [b]).confirmedBeforeMs).toBeUndefined();
 });
 
-test('what is relied on is fenced, also after a restart', async () => {
+test('fences a store that is relied on, even after a restart', async () => {
   const opened = await open();
   const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
   expect(opened.log.greeted(b, setBack)).toBeUndefined();
@@ -97,7 +97,7 @@ test('what is relied on is fenced, also after a restart', async () => {
   }
 });
 
-test('a peer that comes back with another store makes what has not ripened untrue', async () => {
+test('discards immature exchanges when a peer returns with a different store', async () => {
   const { log, time } = await open();
   log.told(b, three, { startedAtMs: 1_000, process, peerMark: 100 });
   expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 99 })).toBeUndefined();
@@ -106,7 +106,7 @@ test('a peer that comes back with another store makes what has not ripened untru
   expect(log.of(three, [b]).collectableBeforeMs).toBeUndefined();
 });
 
-test('a store that is no home may keep what nobody has seen; one that nobody has any more may not', async () => {
+test('the store of a non-replica may hold unseen writes, but a store that no member has cannot', async () => {
   const { log } = await open();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([true, false]);
   log.greeted(b, handshake);
@@ -115,7 +115,7 @@ test('a store that is no home may keep what nobody has seen; one that nobody has
   expect([7, 8, 9].map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, false]);
 });
 
-test('a store that has used up its epochs is still known by the writes that it names under its next id', async () => {
+test('recognizes a store by its next ID after it has used up its epochs', async () => {
   const { log } = await open();
   log.greeted(b, handshake);
   log.greeted(c, { ...handshake, replicaId: 8, formerReplicaId: 9 });
@@ -124,7 +124,7 @@ test('a store that has used up its epochs is still known by the writes that it n
   expect(next.map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, true, false]);
 });
 
-test('a new cluster map makes all comparisons untrue, also after a restart; fences and known stores stay', async () => {
+test('a new cluster map discards all exchanges, even across a restart, but keeps fences and known stores', async () => {
   const others = [b, c];
   const opened = await open(new ControlledEngine(), 1_000, others);
   const { log, engine, time, commit } = opened;
@@ -143,26 +143,26 @@ test('a new cluster map makes all comparisons untrue, also after a restart; fenc
   };
   expect(log.of(three, [b])).toMatchObject(nothing);
   expect(log.greeted(b, setBack)).toContain('older than deletions');
-  // A disk that the node had before, under an id of which nothing was relied on.
+  // This is an earlier disk of the node, whose ID was never relied on.
   expect(log.greeted(b, { ...setBack, replicaId: 17 })).toContain('older than deletions');
   expect(log.isElsewhere(8, [b])).toBe(true);
   for (time.ms = 4_000; time.ms < 8_000; time.ms += 100) await log.advance();
   expect(log.of(three, [b])).toMatchObject(nothing);
 
-  // What is compared under the new map is kept under it.
+  // Exchanges under the new map survive a restart.
   log.told(b, three, { startedAtMs: 7_900, process, peerMark: 300 });
   await commit.flush();
   const next = await open(engine, 9_000, [b, c], 'second');
   expect(next.log.of(three, [b]).confirmedBeforeMs).toBe(7_900);
   expect(next.log.greeted(b, setBack)).toContain('older than deletions');
 
-  // Nobody waits for what a node that has left may have kept.
+  // A node that has left doesn't block collection.
   others.pop();
   log.ownersChanged();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([false, false]);
 });
 
-test('a comparison that ripens while the map changes is not relied on', async () => {
+test('does not rely on an exchange that matures during a map change', async () => {
   const opened = await open();
   const { log, time, engine } = opened;
   time.ms = 1_010;

@@ -126,10 +126,7 @@ export class ExchangeLog {
     return latestMs;
   }
 
-  /**
-   * Yields the watermarks that peers' stores are known to have reached. They are used to detect rollbacks and are recorded in
-   * hints.
-   */
+  /** Yields the known watermarks of peers' stores, which are used to detect rollbacks and are recorded in hints. */
   *knownMarks(): Iterable<{
     readonly nodeId: NodeId;
     readonly replicaId: number;

@@ -172,7 +172,7 @@ export class ExchangePeer {
       return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
     });
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
-    if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'the peer did not fsync a merge' };
+    if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };
     return { kind: 'merged', changed: reply.value.changed };
   }
 

@@ -12,7 +12,7 @@ import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome, ReplyBody } from '../../peer-link/peer-calls.ts';
 import { noCounts, runExchange } from './exchange-run.ts';
 
-test('two equal replicas tell each other so in a few hundred bytes', async () => {
+test('two equal replicas exchange only a few hundred bytes', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 100; i++) await b.receive(`k${i}`, await a.write(`k${i}`, `v${i}`));
   const { outcome, counts } = await compare(a, b);
@@ -29,7 +29,7 @@ test('two equal replicas tell each other so in a few hundred bytes', async () =>
   expect(a.traffic.bytes).toBeLessThan(200);
 });
 
-test('a record that the disk has lost and memory has not is brought back', async () => {
+test('restores a record that is cached in memory but lost on disk', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 20; i++) await b.receive(`k${i}`, await a.write(`k${i}`, `v${i}`));
   const place = a.records.place(keyOf('k3'));
@@ -41,7 +41,7 @@ test('a record that the disk has lost and memory has not is brought back', async
   expect((await a.contents()).size).toBe(20);
 });
 
-test('replicas that differ in any way hold the merge of both afterwards, and then nothing is left to repair', async () => {
+test('merges every kind of difference, and leaves nothing for a second exchange', async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.tuple(fc.constantFrom('a', 'b', 'both'), fc.integer({ min: 0, max: 30 }), fc.boolean()), {
@@ -84,7 +84,7 @@ function same(a: ComparableReplica, b: ComparableReplica, recordKey: string): bo
   return JSON.stringify(one) === JSON.stringify(other);
 }
 
-test('what waited for the throttle is sent as it is by then', async () => {
+test('sends the current record after waiting for the throttle', async () => {
   const { a, b } = await pair();
   await a.write('k', 'value');
   const sent: Uint8Array[] = [];
@@ -104,7 +104,7 @@ test('what waited for the throttle is sent as it is by then', async () => {
   expect(sent).toEqual([deletion]);
 });
 
-test('pages of any size lead to the same', async () => {
+test('gives the same result for any page size', async () => {
   const env = systemEnv();
   const rarePath = (path: RarePath): boolean =>
     path === 'comparison-page-of-one' && env.random.fraction() < 0.7;
@@ -124,7 +124,7 @@ test('pages of any size lead to the same', async () => {
   const { outcome, counts } = await compare(a, b);
   expect(outcome.kind).toBe('equal');
   expect(counts.keysRepaired).toBe(different);
-  // One for each of the eight partitions would do.
+  // With full pages, one listing for each of the eight partitions would be enough.
   expect(listings).toBeGreaterThan(8);
   expect(await a.contents()).toEqual(await b.contents());
 });
@@ -132,7 +132,7 @@ test('pages of any size lead to the same', async () => {
 test('one key of 100,000 is found and repaired with less than 64 KiB', { tags: 'slow' }, async () => {
   const options = { ...two, partitions: 4096 };
   const { a, b } = await pair(options);
-  // In the order in which they are stored: the engine in memory is slow at anything else.
+  // Write the keys in storage order, because the in-memory engine is slow otherwise.
   const keys = Array.from({ length: 100_000 }, (_, i) => `key-${i}`);
   const placed = keys.map((key) => ({ key, ...a.records.place(keyOf(key)) }));
   placed.sort((x, y) => x.partition - y.partition || compareBytes(x.recordKey, y.recordKey));
@@ -145,14 +145,14 @@ test('one key of 100,000 is found and repaired with less than 64 KiB', { tags: '
   expect(outcome.kind).toBe('equal');
   expect(counts).toMatchObject({ keysDiffering: 1, keysRepaired: 1 });
   expect(a.traffic.bytes).toBeLessThan(64 * 1024);
-  // What a comparison says that it exchanged is an upper bound, and not far off.
+  // The reported byte count is a close upper bound.
   expect(counts.bytesExchanged).toBeGreaterThanOrEqual(a.traffic.bytes);
   expect(counts.bytesExchanged).toBeLessThan(a.traffic.bytes * 1.5);
   expect(a.traffic.bytes).toBeLessThan(4096);
   expect(a.traffic.calls).toBeLessThan(12);
 });
 
-test('a dry run counts what differs and changes nothing; one bucket alone is repaired alone', async () => {
+test('a dry run counts differences without repairing them, and a bucket repair touches only that bucket', async () => {
   const buckets = [bucketOf('default', 2), bucketOf('other', 2)];
   const { a, b } = await pair({ ...two, buckets });
   for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v', i < 5 ? 'other' : 'default');
@@ -169,7 +169,7 @@ test('a dry run counts what differs and changes nothing; one bucket alone is rep
   expect((await b.contents()).size).toBe(5);
 });
 
-test('a dry run ships no records, counts as a repair does, and leaves what one side has collected', async () => {
+test('a dry run sends no records, counts like a repair, and skips tombstones that one side has collected', async () => {
   const aged = new Set<string>();
   const isAged = (recordKey: Uint8Array): boolean => aged.has(Buffer.from(recordKey).toString());
   const { a, b } = await pair({ ...two, isAged });
@@ -196,7 +196,7 @@ test('a dry run ships no records, counts as a repair does, and leaves what one s
   expect((await compare(a, b, { dryRun: true })).counts.keysDiffering).toBe(0);
 });
 
-test('replicas of different replication are compared one after the other, and only what both hold', async () => {
+test('compares each replication factor separately, and only in shared partitions', async () => {
   const buckets = [bucketOf('default', 2), bucketOf('wide', 3)];
   const options = { members: ['a', 'b', 'c'], partitions: 16, buckets };
   const a = await ComparableReplica.open('a', options);
@@ -207,17 +207,17 @@ test('replicas of different replication are compared one after the other, and on
   }
   expect((await compare(a, b, { ownerClass: stableOwnerClass(3) })).counts.keysRepaired).toBe(50);
   const { counts } = await compare(a, b, { ownerClass: stableOwnerClass(2) });
-  // A third of the partitions has a and b as its two homes.
+  // `a` and `b` are the two replicas of a third of the partitions.
   expect(counts.keysRepaired).toBeGreaterThan(5);
   expect(counts.keysRepaired).toBeLessThan(35);
 });
 
-test('what one side has collected does not come back from the other', async () => {
+test('does not restore a tombstone that one side has collected', async () => {
   const aged = new Set<string>();
   const isAged = (recordKey: Uint8Array): boolean => aged.has(Buffer.from(recordKey).toString());
   const { a, b } = await pair({ ...two, isAged });
   await b.receive('both', await a.write('both', 'v'));
-  // b has collected this one, a is about to.
+  // `b` has collected this tombstone, and `a` is about to.
   await a.write('collected', 'v');
   await a.write('collected', undefined);
   aged.add(Buffer.from(keyOf('collected')).toString());
@@ -227,7 +227,7 @@ test('what one side has collected does not come back from the other', async () =
   expect((await b.contents()).size).toBe(1);
   expect((await compare(b, a)).counts.keysRepaired).toBe(0);
 
-  // A replica that missed the deletion learns of it, aged or not.
+  // A replica that missed the deletion receives the tombstone, even if it's aged.
   aged.clear();
   const value = await a.write('missed', 'v');
   await b.receive('missed', value);
@@ -245,7 +245,7 @@ const busy: CallOutcome = {
   },
 };
 
-test('a peer that is busy for a moment is asked again', async () => {
+test('retries when the peer is briefly busy', async () => {
   const { a, b } = await pair();
   await a.write('k', 'v');
   let rejected = 0;
@@ -259,7 +259,7 @@ test.each([
   ['lost', { kind: 'lost', reason: 'reset' }],
   ['not sent', { kind: 'not-sent', reason: 'not-connected' }],
   ['timed out', { kind: 'timed-out', sent: true }],
-] as const)('a call that is %s ends the comparison, whichever it is', async (_name, instead) => {
+] as const)('ends the exchange if any call is %s', async (_name, instead) => {
   for (const which of ['readTree', 'listLeaf', 'read', 'merge', 'endComparison']) {
     const { a, b } = await pair();
     for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v');
@@ -272,7 +272,7 @@ test.each([
   }
 });
 
-test('a peer that started again in the midst of it has not ended a comparison well', async () => {
+test('fails if the peer restarts during the exchange', async () => {
   const { a, b } = await pair();
   b.intercept = ({ $case }) => {
     if ($case === 'endComparison') b.hello = { ...b.hello, generation: 2 };
@@ -283,7 +283,7 @@ test('a peer that started again in the midst of it has not ended a comparison we
   expect((await compare(a, b)).outcome.kind).toBe('equal');
 });
 
-test('damage on either side is left to a repair that asks all replicas', async () => {
+test('leaves a corrupt record on either side to a repair that reads all replicas', async () => {
   const { a, b } = await pair();
   await b.receive('k', await a.write('k', 'v'));
   await a.write('other', 'v');
@@ -310,7 +310,7 @@ test('damage on either side is left to a repair that asks all replicas', async (
   expect(b.settled).toBe(1);
 });
 
-test('hashes and listings that make no sense end the comparison', async () => {
+test('ends the exchange on malformed hashes or listings', async () => {
   const responses: readonly (readonly [string, ReplyBody])[] = [
     ['readTree', { $case: 'treeHashes', value: { ready: true, hashes: new Uint8Array(7) } }],
     ['readTree', { $case: 'hintKept', value: { stored: true } }],
@@ -325,7 +325,7 @@ test('hashes and listings that make no sense end the comparison', async () => {
   }
 });
 
-test('it waits for trees that are not complete, and ends when it is told to', async () => {
+test('reports incomplete trees, and stops on request', async () => {
   const { a, b } = await pair();
   await a.write('k', 'v');
   b.intercept = ({ $case }) =>
@@ -345,7 +345,7 @@ test('it waits for trees that are not complete, and ends when it is told to', as
   expect(await b.contents()).toEqual(new Map());
 });
 
-test('two nodes compare only under one map, and a change of it ends what has begun', async () => {
+test('requires both nodes to have the same map, and ends if the map changes', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 20; i++) await a.write(`k${i}`, 'v');
   b.mapNumber = 2;
@@ -353,7 +353,7 @@ test('two nodes compare only under one map, and a change of it ends what has beg
   expect((await compare(a, b)).outcome).toMatchObject(otherMap);
   expect((await b.contents()).size).toBe(0);
 
-  // It changes here at the first record that is sent, and so the others are neither sent nor counted as left.
+  // The local map changes when the first record is sent, so the rest are neither sent nor counted as left.
   a.mapNumber = 2;
   b.intercept = (body) => {
     if (body.$case === 'merge') a.mapNumber = 3;
@@ -373,7 +373,7 @@ test('two nodes compare only under one map, and a change of it ends what has beg
   expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', mapNumber: 4 });
 });
 
-test('what the peer has collected is taken over before a comparison counts', async () => {
+test('adopts the collection progress of the peer before reporting success', async () => {
   const { a, b } = await pair();
   const process = { replicaId: 5, generation: 6, openedAtMark: 7 };
   b.history = {

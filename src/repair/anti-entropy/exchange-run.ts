@@ -1,7 +1,4 @@
-/**
- * Runs one exchange with one peer for one replication factor. It descends both trees (core/repair/exchange.ts), lists the keys
- * under the differing leaves, repairs them, and makes the peer flush.
- */
+/** Runs one exchange: descends both trees (core/repair/exchange.ts), repairs the differing keys, and makes the peer flush. */
 
 import { MalformedError } from '../../core/binary.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';

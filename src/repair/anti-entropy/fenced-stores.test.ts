@@ -50,7 +50,7 @@ function opened(replicaId: number, openedAtMark: number, over: Partial<Handshake
   return { replicaId, generation: ++generation, openedAtMark, formerReplicaId: 0, formerMark: 0, ...over };
 }
 
-/** A comparison with the process ends well, and collection comes to rely on it. */
+/** Records a successful exchange with the process, and advances until collection relies on it. */
 async function relyOn(process: HandshakeStore, peerMark: number): Promise<void> {
   const relied = log.counters.reliedOn;
   log.told(n3, ownerClass, { startedAtMs: nowMs, process, peerMark });
@@ -61,11 +61,11 @@ async function relyOn(process: HandshakeStore, peerMark: number): Promise<void> 
   expect(log.counters.reliedOn).toBe(relied + 1);
 }
 
-test('a store that its node had before the one that is relied on does not come back', async () => {
+test('rejects a store that preceded the one that is relied on', async () => {
   const first = opened(1, 0);
   expect(log.greeted(n3, first)).toBeUndefined();
   await relyOn(first, 100);
-  // Another disk; and the first one, as it was last, until something relies on the second.
+  // Both a new disk and the first disk's latest state are accepted until collection relies on the new disk.
   const second = opened(2, 0);
   log.greeted(n3, second);
   expect(log.greeted(n3, opened(1, 200))).toBeUndefined();
@@ -79,7 +79,7 @@ test('a store that its node had before the one that is relied on does not come b
   expect(log.greeted(n3, opened(1, 200))).toContain('older than deletions');
 });
 
-test('nor one that was only ever seen, before a restart of this node', async () => {
+test('rejects an earlier store that was only seen before this node restarted', async () => {
   log.greeted(n3, opened(1, 0));
   const second = opened(2, 0);
   log.greeted(n3, second);
@@ -89,26 +89,26 @@ test('nor one that was only ever seen, before a restart of this node', async () 
   expect(log.greeted(n3, opened(1, 200))).toContain('older than deletions');
 });
 
-test('a store that took a new id over its data is not fenced with the id that it had', async () => {
+test('does not fence a store under its former ID after it takes a new one', async () => {
   const first = opened(1, 0);
   log.greeted(n3, first);
   log.told(n3, ownerClass, { startedAtMs: nowMs, process: first, peerMark: 100 });
   const copy = opened(2, 120, { formerReplicaId: 1, formerMark: 120 });
   log.greeted(n3, copy);
-  // What was compared with the first is relied on.
+  // Rely on the exchange with the first store.
   for (let step = 0; step < 3; step++) {
     nowMs += graceMs / 2;
     await log.advance();
   }
   expect(log.counters.reliedOn).toBe(1);
   expect(log.greeted(n3, copy)).toBeUndefined();
-  // And then the copy, which has not yet stored that all have accepted it.
+  // Then rely on the copy, which hasn't yet recorded that all peers have accepted it.
   await relyOn(copy, 300);
   expect(log.greeted(n3, opened(2, 300, { formerReplicaId: 1, formerMark: 120 }))).toBeUndefined();
   expect(log.greeted(n3, opened(1, 120))).toContain('older than deletions');
 });
 
-test('a new store is not taken for an older one because the clock of its node was ahead before', async () => {
+test('does not mistake a new store for an old one when the node previously had a fast clock', async () => {
   const first = opened(1, 0);
   log.greeted(n3, first);
   await relyOn(first, 1_000_000);
@@ -117,13 +117,13 @@ test('a new store is not taken for an older one because the clock of its node wa
   expect(log.greeted(n3, opened(3, 500))).toContain('older than deletions');
 });
 
-test('a store that took a new id keeps what it had under the former one', () => {
+test('a store with a new ID keeps the hints of its former ID', () => {
   log.greeted(n3, opened(2, 50, { formerReplicaId: 1, formerMark: 40 }));
   log.greeted(nodeId('n2'), opened(9, 0));
   expect([1, 2, 9].map((id) => log.mayBeElsewhere(id, [nodeId('n2')]))).toEqual([true, true, false]);
 });
 
-test('a node that is to own partitions refuses the stores that the present owners refuse, also after a restart', async () => {
+test('a future replica rejects the stores that current replicas reject, even after a restart', async () => {
   const [first, second] = [opened(1, 0), opened(2, 0)];
   for (const store of [first, second]) log.greeted(n3, store);
   await relyOn(second, 300);
@@ -138,7 +138,7 @@ test('a node that is to own partitions refuses the stores that the present owner
   commit = new GroupCommit({ engine, env: systemEnv() });
   store = new ExchangeStore({ engine, crc32, commit });
   const next = await open();
-  // The node has got a third disk since, and the next owner knows only that.
+  // The node has since received a third disk, which is the only one that the future replica has seen.
   next.greeted(n3, opened(3, 350));
   await next.takeFences([...told, { ...(told[0] as FencedStore), node: nodeId('gone') }]);
   for (const check of [next, await open()]) {
@@ -150,7 +150,7 @@ test('a node that is to own partitions refuses the stores that the present owner
     expect(check.lastStoreOf(n3)).toBe(3);
     expect(check.fences().map(({ process, mark }) => [process.replicaId, mark])).toEqual(fenced);
   }
-  // A fence that is less strict takes nothing back.
+  // A weaker fence doesn't replace a stricter one.
   await next.takeFences([{ node: n3, process: second, mark: 200 }]);
   expect(next.greeted(n3, opened(2, 299))).toContain('older than deletions');
 });

@@ -28,7 +28,7 @@ function layoutOf(held: { now: readonly number[] }): TreeLayout {
   return { ...settledLayout(), heldPartitions, ownedPartitions: () => everything };
 }
 
-/** Records in every partition, also where this node holds none. */
+/** Writes records to every partition, including those that this node doesn't hold. */
 async function fill(node: TreeNode, from = 0): Promise<void> {
   for (let key = from; key < from + 60; key++) await node.put(placeOf(key), `value ${key}`, synced);
 }
@@ -46,7 +46,7 @@ async function storedCopies(engine: ControlledEngine): Promise<readonly number[]
   return ids;
 }
 
-test('under a new map the trees of partitions that stay go on, new ones are read, and those that went are forgotten', async () => {
+test('a new map keeps the trees of remaining partitions, builds new ones and drops the rest', async () => {
   const engine = new ControlledEngine();
   const held = { now: [0, 1] };
   const node = await TreeNode.open(engine, { layout: layoutOf(held) });
@@ -65,22 +65,22 @@ test('under a new map the trees of partitions that stay go on, new ones are read
   expect(node.trees.ready(3)).toBe(false);
   expect(node.trees.progress).toMatchObject({ partitions: 3, unbuilt: 2, stored: 1 });
   expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual([1, 2, 3]);
-  // While the new ones are read, writes go on.
+  // Writes continue while the new partitions are read.
   await fill(node, 30);
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(2);
   await node.commit.flush();
   expect(await storedCopies(engine)).toEqual([]);
 
-  // What was written to the first partition while nobody followed it is there when it comes back.
+  // When the first partition returns, its trees include the writes made while it was untracked.
   held.now = [0, 1, 2, 3];
   node.trees.layoutChanged();
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(3);
 });
 
-test('the comparisons of a change bring to a node nothing that it has handed over', async () => {
-  // Both held partition 1 before. The peer owns it no more.
+test('exchanges during a membership change do not send transferred data back', async () => {
+  // Both nodes held partition 1, but the peer no longer owns it.
   const layout = layoutOf({ now: [0, 1] });
   layout.ownedPartitions = (_, node) => (node === peer ? [0, 2, 3] : [0]).map(partitionId);
   const node = await TreeNode.open(new ControlledEngine(), { layout });
@@ -93,7 +93,7 @@ test('the comparisons of a change bring to a node nothing that it has handed ove
   expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held-by-peer')).toEqual([0]);
 });
 
-test('a partition that comes, goes and comes while it is read has the right trees in the end', async () => {
+test('builds correct trees for a partition that is added, removed and added again during a rebuild', async () => {
   const held = { now: [0] };
   const node = await TreeNode.open(new ControlledEngine(), { layout: layoutOf(held) });
   await fill(node);
@@ -108,7 +108,7 @@ test('a partition that comes, goes and comes while it is read has the right tree
   await expectTrue(node);
   held.now = [];
   node.trees.layoutChanged();
-  // Nothing to read in turn, and then there is again.
+  // The periodic rebuild first has no partitions to read, and then has some again.
   node.fire('rebuild');
   held.now = [0, 1, 2, 3];
   node.trees.layoutChanged();
@@ -119,7 +119,7 @@ test('a partition that comes, goes and comes while it is read has the right tree
   expect(node.trees.progress.rebuilt).toBe(rebuilt + 1);
 });
 
-test('a new bucket has trees at once, and only partitions with older records of its name are read again', async () => {
+test('a new bucket has trees immediately, and only partitions with old records of that name are reread', async () => {
   const layout = layoutOf({ now: [0, 1, 2, 3] });
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine, { layout });
@@ -132,7 +132,7 @@ test('a new bucket has trees at once, and only partitions with older records of 
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(rebuilt);
 
-  // Left by a bucket of that name that was taken out of the configuration once.
+  // This record was left by an earlier bucket with the same name.
   const recordKey = recordKeyOf('old', new TextEncoder().encode('key'));
   const partition = partitionOf(hash64(recordKey), partitions);
   await node.records.write(partition, recordKey, new TextEncoder().encode('left'), synced);
@@ -142,7 +142,7 @@ test('a new bucket has trees at once, and only partitions with older records of 
   expect(node.trees.progress.rebuilt).toBe(rebuilt + 1);
 });
 
-test('the records of a bucket that was removed, or has another N, leave the trees that they were in', async () => {
+test('removes records from their trees when their bucket is deleted or changes its replication factor', async () => {
   const layout = layoutOf({ now: [0, 1, 2, 3] });
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine, { layout });
@@ -158,7 +158,7 @@ test('the records of a bucket that was removed, or has another N, leave the tree
   next.trees.layoutChanged();
   await expectTrue(next);
   expect(next.trees.replications).toEqual([3]);
-  // Copies that were made under other rules would be taken for true if the rules came back.
+  // Trees stored under the old rules would be trusted if those rules returned.
   await next.commit.flush();
   expect(await storedCopies(engine)).toEqual([]);
 });

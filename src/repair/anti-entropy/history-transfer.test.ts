@@ -18,7 +18,7 @@ const nothing = { collected: [], fences: [], promises: [] };
 const three = stableOwnerClass(3);
 const promise = { round: 4, floor: 2, leader: { store: 8, process: 9 } };
 
-/** A node that has collected something of partitions 0 and 1. Node `a` owns all partitions, and `d` the first. */
+/** Sets up a node that has collected tombstones in partitions 0 and 1. Node `a` owns all partitions, and `d` owns the first. */
 function transfer(
   step: ChangeStep | undefined,
   storedMark = 50,
@@ -58,7 +58,7 @@ function transfer(
   return { made, collected, takenFences, learned };
 }
 
-test('a next owner is told what was collected of the partitions that it is to get, and nobody else is told anything', () => {
+test('sends collection progress only to a future replica, and only for the partitions that it gains', () => {
   for (const step of ['copy', 'both'] as const) {
     const { made } = transfer(step);
     expect(made.historyFor(next, three, all)).toEqual({
@@ -73,7 +73,7 @@ test('a next owner is told what was collected of the partitions that it is to ge
     expect(transfer(step).made.historyFor(next, three, all)).toEqual(nothing);
 });
 
-test('who is told refuses hints from before that moment, unless it did already', async () => {
+test('the receiver starts rejecting earlier hints, unless it already knew the progress', async () => {
   const { made, collected, takenFences } = transfer('both');
   const told = [
     { partition: zero, diedAt: 100 },
@@ -87,7 +87,7 @@ test('who is told refuses hints from before that moment, unless it did already',
     { mark: 50, diedMicros: 201 },
     { mark: 50, diedMicros: 7 },
   ]);
-  // Without a mark a hint says 0, and that is from before any moment.
+  // A hint without a watermark carries 0, which precedes every watermark.
   const fresh = transfer('both', 0);
   await fresh.made.take(three, { ...nothing, collected: [{ partition: two, diedAt: 7 }] });
   expect(fresh.collected.get(two)?.mark).toBe(1);

@@ -41,7 +41,7 @@ function setUp() {
   return { records, state };
 }
 
-test('a record is given up when it is found lost again half a grace later; hints since the first time are not refused', async () => {
+test('discards a record that is still lost half a grace period later, and accepts hints since the first report', async () => {
   const { records, state } = setUp();
   await records.lost(place);
   Object.assign(state, { nowMs: 499, mark: 90 });
@@ -52,7 +52,7 @@ test('a record is given up when it is found lost again half a grace later; hints
   expect(state.log).toEqual(['raise 3 to 70 and 700', 'remove', 'given up']);
 });
 
-test('one that was repaired or written meanwhile begins anew, and nothing is refused for it', async () => {
+test('resets a key that was repaired or written in between, and rejects no hints for it', async () => {
   const { records, state } = setUp();
   await records.lost(place);
   state.isCorrupt = false;
@@ -69,7 +69,7 @@ test('one that was repaired or written meanwhile begins anew, and nothing is ref
   expect(state.log).toHaveLength(3);
 });
 
-test('a record that is damaged after the one found lost was written over begins anew, even if nobody looked in between', async () => {
+test('starts over if a lost record is overwritten and corrupted again between two reports', async () => {
   const { records, state } = setUp();
   await records.lost(place);
   records.replaced(place);
@@ -78,7 +78,7 @@ test('a record that is damaged after the one found lost was written over begins 
   expect(state.log).toEqual([]);
 });
 
-test('lost records that were written over do not take the place of others', async () => {
+test('overwritten records do not count toward the limit of tracked keys', async () => {
   const { records, state } = setUp();
   for (let i = 0; i < 1_000; i++) {
     const other = { ...place, recordKey: Buffer.from(`default\0${i}`) };

@@ -1,4 +1,4 @@
-/** Comparisons of a node that hands its records over, because it owns them no more. */
+/** Tests the exchanges in which a node transfers records that it no longer owns. */
 
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
@@ -9,7 +9,7 @@ import type { Version } from '../../core/causality/record.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { replicaId } from '../../core/identity.ts';
 
-test('who hands over gives what the peer lacks, and takes nothing', async () => {
+test('a transferring node sends what the peer lacks and receives nothing', async () => {
   const { a, b } = await pair();
   const old = await a.write('both', 'old');
   await b.receive('both', old);
@@ -25,12 +25,12 @@ test('who hands over gives what the peer lacks, and takes nothing', async () => 
   expect(await a.contents()).toEqual(before);
   const { counts: after } = await compare(b, a);
   expect(after.keysLeft).toBe(0);
-  // Had it lacked anything of the other, this would have changed it.
+  // The reverse exchange would have changed a replica that was missing anything.
   expect(await b.contents()).toEqual(await a.contents());
   expect((await b.contents()).size).toBe(4);
 });
 
-test('only the keys that are named are compared, whatever the trees say', async () => {
+test('compares only the given keys, regardless of the trees', async () => {
   const { a, b } = await pair();
   await a.write('named', 'v');
   await a.write('other', 'v');
@@ -41,7 +41,7 @@ test('only the keys that are named are compared, whatever the trees say', async 
   expect((await compare(a, b, { handsOver: true, keys: [] })).outcome.kind).toBe('equal');
 });
 
-test('a version that the former owner has seen replaced does not stay behind, although the clocks are equal', async () => {
+test('removes a version that the former replica knows is superseded, even if the clocks are equal', async () => {
   const { a, b } = await pair();
   const put = { replica: replicaId(1), epoch: 1, counter: 1 };
   const deletion = { ...put, replica: replicaId(2) };
@@ -55,7 +55,7 @@ test('a version that the former owner has seen replaced does not stay behind, al
   });
   const clock = [put, deletion];
   const deleted = version(deletion, undefined);
-  // The put was a retry of one that the deletion had seen. Only the former owner knows that.
+  // The put retried a write that the deletion had seen. Only the former replica knows that.
   await a.receive('k', encodeRecord({ clock, versions: [deleted] }, crc32));
   const both = [version(put, Buffer.from('v')), deleted];
   await b.receive('k', encodeRecord({ clock, versions: both }, crc32));

@@ -26,7 +26,7 @@ const allTrees = { from: Uint8Array.of(4), to: Uint8Array.of(5) };
 const nothing = new Uint8Array();
 const [peer] = peers as [(typeof peers)[number]];
 
-/** Places whose partition this node is a home of. */
+/** Returns keys in partitions that this node replicates. */
 function places(count: number): readonly BucketPlace[] {
   return Array.from({ length: count }, (_, key) => placeOf(key)).filter(isReplicaOf);
 }
@@ -52,7 +52,7 @@ async function count(engine: ControlledEngine, range: typeof allTrees): Promise<
   return entries;
 }
 
-test('an empty store is ready at once, one with records after they were read', async () => {
+test('an empty store is ready immediately, and any other store once its records are read', async () => {
   const engine = new ControlledEngine();
   const node = new TreeNode(engine);
   expect(node.trees.ready(3)).toBe(false);
@@ -71,7 +71,7 @@ test('an empty store is ready at once, one with records after they were read', a
   expect(next.trees.progress).toMatchObject({ keysRead: places(100).length, repaired: 0 });
 });
 
-test('after a clean stop nothing is read, and the first write to a partition takes its copy away before it is stored', async () => {
+test('reads nothing after a clean stop, and removes the stored trees before the first write to a partition', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   await fill(node, places(100));
@@ -84,7 +84,7 @@ test('after a clean stop nothing is read, and the first write to a partition tak
   const [place] = places(100) as [BucketPlace];
   const { syncedWrites } = engine;
   await next.put(place, 'new', { sync: false });
-  // One batch, and it was synced for the sake of the copy.
+  // There was one batch, synced because it removes the stored trees.
   expect(engine.syncedWrites).toBe(syncedWrites + 1);
   expect(await count(engine, allTrees)).toBe(partitions - 1);
   expect(next.trees.progress.stored).toBe(partitions - 1);
@@ -93,12 +93,12 @@ test('after a clean stop nothing is read, and the first write to a partition tak
   await expectTrue(next);
 });
 
-test('a partition is stored once it had no write for a while', async () => {
+test('saves the trees of a partition once it is idle', async () => {
   const node = await TreeNode.open(new ControlledEngine());
   await fill(node, places(100));
   node.fire('store');
   await node.rest();
-  // They were written since the look before this one.
+  // The partitions were written since the previous idle check.
   expect(node.trees.progress.stored).toBe(0);
   node.fire('store');
   await node.rest();
@@ -106,7 +106,7 @@ test('a partition is stored once it had no write for a while', async () => {
   expect(node.trees.progress.stored).toBe(partitions);
 });
 
-test('stored trees of other rules, of another format or damaged are not used, and go', async () => {
+test('ignores and removes stored trees that are corrupt or have other rules or another format', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   await fill(node, places(100));
@@ -131,14 +131,14 @@ test('stored trees of other rules, of another format or damaged are not used, an
   expect(await read(others)).toEqual(new Array(partitions).fill(undefined));
 });
 
-test('a key that is written while its partition is read, and whose stored copy is damaged unseen, leaves its tree right', async () => {
+test('keeps the tree correct when a key with undetected corruption is written during a rebuild', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   const all = places(800);
   await fill(node, all);
   await node.rest();
   const [first] = all as [BucketPlace];
-  // The last that is met, so that the write comes before.
+  // Pick the key that the rebuild reaches last, so that the write comes first.
   const last = all
     .filter(({ partition }) => partition === first.partition)
     .sort((a, b) => Buffer.compare(a.recordKey, b.recordKey))
@@ -153,7 +153,7 @@ test('a key that is written while its partition is read, and whose stored copy i
   await expectTrue(node);
 });
 
-test('a record that was damaged is missed by its tree once anybody has met it, and is there again when it is repaired', async () => {
+test('drops a record from its tree once it is found corrupt, and restores it after a repair', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   const all = places(60);
@@ -173,7 +173,7 @@ test('a record that was damaged is missed by its tree once anybody has met it, a
   expect(listed.find((entry) => key.equals(entry.key))?.digest).toHaveLength(0);
   await node.rest();
 
-  // What was met once is not read again and again.
+  // A known corrupt record doesn't trigger more rebuilds.
   const { rebuilt } = node.trees.progress;
   node.records.read(place.partition, place.recordKey);
   await node.rest();
@@ -184,7 +184,7 @@ test('a record that was damaged is missed by its tree once anybody has met it, a
   await expectTrue(node);
 });
 
-test('a record that is damaged while another one of its partition still waits for its repair is missed by its tree, too', async () => {
+test('drops a second corrupt record from its tree while the first awaits repair', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   const all = places(60);
@@ -212,7 +212,7 @@ async function listing(node: TreeNode, place: BucketPlace): Promise<readonly Lis
   return entries;
 }
 
-test('a listing has the keys of its leaves and replication, in pages, and without what is aged', async () => {
+test('lists the keys of the given leaves and replication factor in pages, omitting aged tombstones', async () => {
   let aged: Buffer | undefined;
   const node = await TreeNode.open(new ControlledEngine(), {
     isAged: (recordKey) => aged?.equals(recordKey) ?? false,
@@ -269,7 +269,7 @@ test('a listing has the keys of its leaves and replication, in pages, and withou
   });
 });
 
-test('what two nodes share is the same on both, and what makes no sense has no answer', async () => {
+test('both nodes agree on their shared partitions, and invalid requests get no hashes', async () => {
   const node = await TreeNode.open(new ControlledEngine());
   const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
   expect(node.trees.replications).toEqual([2, 3]);
@@ -288,7 +288,7 @@ test('what two nodes share is the same on both, and what makes no sense has no a
   expect(node.trees.hashes(nodeId('stranger'), stableOwnerClass(3), 'held', 3, [0])).toBeUndefined();
 });
 
-test('a removal waits for nobody, goes only when allowed and at rest, and a write after it begins anew', async () => {
+test('removes a record only if allowed and no write is pending, and a later write starts from scratch', async () => {
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine);
   const [place, absent] = places(10) as [BucketPlace, BucketPlace];
@@ -296,7 +296,7 @@ test('a removal waits for nobody, goes only when allowed and at rest, and a writ
   expect(pending.remove(absent, () => true)).toEqual({ kind: 'absent' });
   engine.hold();
   const written = node.put(place, 'value', synced);
-  // It is being written.
+  // A write is pending.
   expect(pending.remove(place, () => true)).toEqual({ kind: 'kept' });
   engine.release();
   await written;
@@ -319,7 +319,7 @@ test('a removal waits for nobody, goes only when allowed and at rest, and a writ
   );
 });
 
-test('a walk over all partitions in turn reads each of them', async () => {
+test('the periodic rebuild covers every partition', async () => {
   const node = await TreeNode.open(new ControlledEngine());
   await fill(node, places(50));
   await node.rest();
@@ -333,7 +333,7 @@ test('a walk over all partitions in turn reads each of them', async () => {
   expect(node.repaired).toEqual([]);
 });
 
-test('a record that goes after its bucket has got another replication, and before it is looked for, leaves nothing in the trees', async () => {
+test('leaves no trace in the trees of a record removed between a replication change and the rebuild', async () => {
   const layout = settledLayout();
   const engine = new ControlledEngine();
   const node = await TreeNode.open(engine, { layout });

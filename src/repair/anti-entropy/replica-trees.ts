@@ -55,7 +55,6 @@ export interface ReplicaTreesDependencies
 }
 
 export interface ReplicaTreesOptions {
-  /** The number of partitions. */
   readonly partitions: number;
   /** The approximate interval at which each partition is reread. */
   readonly rebuildEveryMs: number;

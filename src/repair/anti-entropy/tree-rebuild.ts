@@ -60,7 +60,6 @@ export class TreeRebuild {
     this.trees = Array.from({ length: options.treeCount }, () => new PartitionTree());
   }
 
-  /** The number of records read. */
   get keys(): number {
     return this.#keys;
   }

@@ -10,7 +10,7 @@ import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { EngineError } from '../../storage/engine.ts';
 import { HintKeeper } from './hint-keeper.ts';
 
-test('what a home missed is kept in the background, and no more waits for the disk than is allowed', async () => {
+test('stores missed writes in the background, and limits the bytes that wait for the disk', async () => {
   const store = await openStore();
   const { record } = written(await store.write('other', 'v'));
   const { log, metrics, dropped, errors: unexpected } = new HintReports();
@@ -40,7 +40,7 @@ test('what a home missed is kept in the background, and no more waits for the di
   expect(dropped.at(-1)).toBe('b full');
 });
 
-test('a peer that asks to keep a hint is told what became of it, and nonsense is refused', async () => {
+test('keepHint reports whether the hint was stored, and rejects invalid requests', async () => {
   const store = await openStore();
   const { record } = written(await store.write('other', 'v'));
   const bytes = encodeRecord(record, crc32);

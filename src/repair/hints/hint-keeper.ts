@@ -1,7 +1,6 @@
 /**
- * Stores hints for replicas that missed a write, and for replicas that this node is a fallback for (Dynamo, section 4.6). No client
- * waits for the first kind, so their pending bytes are limited. Excess hints are dropped and counted, and anti-entropy repairs the
- * replica.
+ * Stores hints for replicas that missed a write, or that this node is a fallback for (Dynamo, section 4.6). No client waits for the
+ * first kind, so their pending bytes are limited. Excess hints are dropped and counted, and anti-entropy fills the gap.
  */
 
 import { MalformedError } from '../../core/binary.ts';

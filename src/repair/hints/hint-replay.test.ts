@@ -13,7 +13,7 @@ import {
 import { emptyContext } from '../../core/causality/record.ts';
 import { nodeId } from '../../core/identity.ts';
 
-test('a write while all homes are down is kept for each, and handed over when they are up', async () => {
+test('stores a hint for each replica while all are down, and replays them when they are up', async () => {
   const store = await openStore();
   expect(written(await store.write('k', 'v')).hinted).toBe(2);
   const targets = { a: new Target(), b: new Target() };
@@ -36,7 +36,7 @@ test('hints survive a restart', async () => {
   expect([targets.a.values('k'), targets.b.values('k'), after.hints.bytes]).toEqual([['v'], ['v'], 0]);
 });
 
-test('an unconfirmed hint stays, and is tried again', async () => {
+test('keeps and retries an unconfirmed hint', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -50,7 +50,7 @@ test('an unconfirmed hint stays, and is tried again', async () => {
   expect([targets.a.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
-test('a hint that is refused does not hold back those behind it', async () => {
+test('a rejected hint does not block later hints', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -67,11 +67,11 @@ test('a hint that is refused does not hold back those behind it', async () => {
   ]);
   expect(store.hints.targets().get(a)?.count).toBe(1);
   expect(replayed.filter((line) => line.startsWith('a'))).toEqual(['a 2']);
-  // Somebody is told each time: the target's record has to be repaired before it takes the hint.
+  // Each rejection requests a repair, because the target can't accept the hint until its record is repaired.
   expect(rejected).toEqual([`default\0k1`, `default\0k1`]);
 });
 
-test('a target that refuses all it is handed is tried more and more rarely, until it takes something or was away', async () => {
+test('backs off from a target that rejects every hint, until it accepts one or goes down', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -83,7 +83,7 @@ test('a target that refuses all it is handed is tried more and more rarely, unti
     for (let i = 0; i < 2 * seconds; i++) await look();
     return (targets.a.deliveries - before) / 2;
   };
-  // At 0.5, 1.5, 3.5, 7.5 and 15.5 seconds; at 31.5 and 61.5; and every 30 seconds from there.
+  // The attempts are at 0.5, 1.5, 3.5, 7.5, 15.5, 31.5 and 61.5 seconds, and then every 30 seconds.
   expect(await triesWithin(30)).toBe(5);
   expect(await triesWithin(32)).toBe(2);
   expect(await triesWithin(60)).toBe(2);
@@ -92,7 +92,7 @@ test('a target that refuses all it is handed is tried more and more rarely, unti
   await look();
   targets.a.up = true;
   expect(await triesWithin(3)).toBe(2);
-  // k1 is repaired, and the target takes hints again: what it refuses now is tried as soon as at first.
+  // Once k1 is repaired, the target accepts a hint, which resets the backoff.
   targets.a.before = async (recordKey) => {
     targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'refused';
   };
@@ -103,7 +103,7 @@ test('a target that refuses all it is handed is tried more and more rarely, unti
   expect(targets.a.deliveries).toBe(before + 1);
 });
 
-test('a hint that was replaced while it was handed over is handed over again', async () => {
+test('resends a hint that was replaced while in flight', async () => {
   const store = await openStore();
   const first = written(await store.write('k', 'old'));
   const targets = { a: new Target(), b: new Target() };
@@ -119,7 +119,7 @@ test('a hint that was replaced while it was handed over is handed over again', a
   expect([targets.a.values('k'), store.hints.targets().get(a)]).toEqual([['new'], undefined]);
 });
 
-test('a hint that is handed over again on a rare path changes nothing, and goes in the end', async () => {
+test('a duplicate delivery changes nothing, and the hint is eventually removed', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -138,7 +138,7 @@ test('a hint that is handed over again on a rare path changes nothing, and goes 
   expect(store.hints.targets().get(a)).toBe(undefined);
 });
 
-test('a stop waits for the hint on its way and begins no other', async () => {
+test('a stop waits for the in-flight hint and sends no more', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -155,7 +155,7 @@ test('a stop waits for the hint on its way and begins no other', async () => {
   expect([targets.a.deliveries, errors]).toEqual([1, []]);
 });
 
-test('a record that no peer could be sent is refused, so that it cannot stop the hints behind it', async () => {
+test('rejects a record that is too large to send, so that it cannot block later hints', async () => {
   const store = await openStore();
   const first = written(await store.write('k', 'x'.repeat(60 * 1024)));
   const before = store.hints.bytes;
@@ -164,13 +164,13 @@ test('a record that no peer could be sent is refused, so that it cannot stop the
     why: 'record-too-large',
   });
   expect(store.hints.bytes).toBe(before);
-  // What shrinks it passes.
+  // A write that shrinks the record is accepted.
   expect(valuesOf(written(await store.write('k', 'z', first.context)).record)).toEqual(['z']);
 });
 
-test('the oldest hints go first, and so many at once as may be on their way', async () => {
+test('sends the oldest hints first, up to the in-flight limit', async () => {
   const store = await openStore();
-  // Places of equal age are in the order of the keys, and a timer of 1 ms may end within the millisecond of the clock.
+  // Hints of equal age sort by key, and a 1 ms timer may fire before the clock reaches the next millisecond.
   for (const name of ['c', 'b', 'a']) {
     await store.write(name, 'v');
     const keptAtMs = Date.now();
@@ -202,14 +202,14 @@ test('the oldest hints go first, and so many at once as may be on their way', as
   expect([order, store.hints.targets().get(a), replay.delivered]).toEqual([['c', 'b', 'a'], undefined, 3]);
 });
 
-test('a target is handed so many bytes a second, and what goes takes its tokens from background work', async () => {
+test('limits the bytes per second to a target, and charges the background throttle', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   const { look, granted } = startReplay(store.hints, targets, { bytesPerSecond: 5_000 });
   await look();
-  // The first is charged in full, and the next waits a second for it.
+  // The first hint is charged in full, so the second waits for one second.
   expect(targets.a.deliveries).toBe(1);
   await look(1_000);
   expect(targets.a.deliveries).toBe(2);
@@ -219,7 +219,7 @@ test('a target is handed so many bytes a second, and what goes takes its tokens 
   expect(granted.every((bytes) => bytes > 5_000)).toBe(true);
 });
 
-test('a stop does not wait for the rate', async () => {
+test('a stop does not wait for the rate limit', async () => {
   const store = await openStore();
   for (const name of ['k1', 'k2']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
@@ -230,7 +230,7 @@ test('a stop does not wait for the rate', async () => {
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
 });
 
-test('a hint that may be older than deletions which its target has collected is dropped, and counted', async () => {
+test('drops and counts a hint that may be older than tombstones that its target has collected', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -241,7 +241,7 @@ test('a hint that may be older than deletions which its target has collected is 
   expect([dropped, replayed, store.hints.targets().get(a)]).toEqual([['a outdated'], [], undefined]);
 });
 
-test('of dropped hints that count somebody is told: how many for each target, once a minute and at the end', async () => {
+test('logs dropped hints for acknowledged writes per target, once a minute and at shutdown', async () => {
   const store = await openStore();
   const { record } = written(await store.write('k1', 'v'));
   await store.write('k2', 'v');
@@ -261,7 +261,7 @@ test('of dropped hints that count somebody is told: how many for each target, on
   expect([dropped.length, countedDropped]).toEqual([5, ['a 2', 'b 2']]);
 });
 
-test('what only this node knows cannot be older than any deletion: it goes with the mark of the first time that it is sent', async () => {
+test('a write that only this node knows is sent with the watermark from its first attempt', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   await keep(store, 'other', written(await store.write('x', 'v')).record);
@@ -271,16 +271,16 @@ test('what only this node knows cannot be older than any deletion: it goes with 
   const { look } = startReplay(store.hints, targets, { inFlightMax: 1, homes: [a, b] });
   await look();
   expect(targets.a.marks).toEqual([42]);
-  // The other target's hint may be older than a deletion from now on, and says since when.
+  // From here on, the other target's hint could predate a deletion, so it records the current watermark.
   expect(store.hints.get(b, keyOf('k'))).toMatchObject({ unsent: false, receiverMark: 42 });
   expect(store.hints.get(b, keyOf('x'))).toMatchObject({ unsent: true, receiverMark: 7 });
-  // A hint that another node had taken before goes with the mark of its time.
+  // A hint that another node has already seen keeps its original watermark.
   targets.a.response = 'confirmed';
   await look();
   expect(targets.a.marks.slice(1).sort()).toEqual([3, 42, 42]);
 });
 
-test('a hint that waited for its turn while one for another target was sent goes with the mark of that time', async () => {
+test('a queued hint uses the watermark from when the hint for another target was sent', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -288,7 +288,7 @@ test('a hint that waited for its turn while one for another target was sent goes
   let heard = 42;
   const { look } = startReplay(store.hints, targets, {
     markOf: () => heard,
-    // The turn of the hint for a: meanwhile the one for b is sent.
+    // While the hint for `a` waits for the throttle, the hint for `b` is sent.
     take: async () => {
       await store.hints.aboutToSend(a, keyOf('k'), heard);
       heard = 50;
@@ -298,7 +298,7 @@ test('a hint that waited for its turn while one for another target was sent goes
   expect(targets.a.marks).toEqual([42]);
 });
 
-test('hints grow too old while their target is away, but those that a client was told count', async () => {
+test('hints expire while their target is down, unless they counted toward an acknowledged write', async () => {
   const store = await openStore();
   const { record } = written(await store.write('counted', 'v'));
   await keep(store, 'k', record, { target: a });
@@ -306,7 +306,7 @@ test('hints grow too old while their target is away, but those that a client was
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   targets.b.up = false;
-  // The store keeps hints by the clock of the machine.
+  // The store timestamps hints with the real clock.
   const startedMicros = Date.now() * 1_000;
   const env = new FakeEnv();
   const wallMicros = (): number => startedMicros + env.clock.monotonicMs() * 1_000;
@@ -314,13 +314,13 @@ test('hints grow too old while their target is away, but those that a client was
   await look(50_000);
   expect(dropped).toEqual([]);
   await look(11_000);
-  // The next search.
+  // Run the next sweep.
   await look(4_000);
   expect(dropped).toEqual(['a too-old']);
   expect([store.hints.targets().get(a)?.count, store.hints.targets().get(b)?.count]).toEqual([1, 2]);
 });
 
-test('counted hints that stay however old they are get read by one search for old ones, and no more', async () => {
+test('only one expiry sweep reads the hints that never expire', async () => {
   const store = await openStore();
   const { record } = written(await store.write('counted', 'v'));
   for (const name of ['k1', 'k2']) await keep(store, name, record, { target: b, counted: true });
@@ -337,11 +337,11 @@ test('counted hints that stay however old they are get read by one search for ol
   const read = vi.spyOn(store.hints, 'at');
   await look(3_000);
   expect(read).toHaveBeenCalledTimes(0);
-  // What comes behind them is found.
+  // The sweep still finds later hints.
   await keep(store, 'k3', record, { target: b });
   await look(3_000);
   expect([dropped, read.mock.calls.length]).toEqual([['b too-old'], 1]);
-  // And so is what came before them in the order, because the clock was set back.
+  // It also finds hints that sort earlier because the clock jumped back.
   setBackMicros = 100_000_000;
   await look(3_000);
   setBackMicros = 0;
@@ -351,7 +351,7 @@ test('counted hints that stay however old they are get read by one search for ol
   read.mockRestore();
 });
 
-test('a hint that the store had handed over before its directory was set back goes with the mark of that time', async () => {
+test('a hint that was replayed before the store was rolled back keeps its original watermark', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -360,7 +360,7 @@ test('a hint that the store had handed over before its directory was set back go
   expect([targets.a.marks, targets.b.marks]).toEqual([[7], [7]]);
 });
 
-test('a hint whose target is no home of the key any more goes to the homes, and when all have it, it goes', async () => {
+test('sends a misplaced hint to the current replicas, and removes it once all have it', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const c = nodeId('c');
@@ -374,7 +374,7 @@ test('a hint whose target is no home of the key any more goes to the homes, and 
     ['v'],
     1,
   ]);
-  // The first time it cannot be older than any deletion; from then on it can, and its mark is that of another store.
+  // On the first attempt, the hint can't predate a deletion. After that it can, and its watermark belongs to another store.
   expect(targets.b.marks).not.toContain(0);
   targets.c.response = 'confirmed';
   targets.a.up = true;
@@ -387,7 +387,7 @@ test('a hint whose target is no home of the key any more goes to the homes, and 
   ]);
 });
 
-test('a hint that a home could not be given is tried there again while its target stays away', async () => {
+test('retries a misplaced hint at an unreachable replica while its target stays down', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const c = nodeId('c');
@@ -397,7 +397,7 @@ test('a hint that a home could not be given is tried there again while its targe
   targets.c.up = false;
   const { look } = startReplay(store.hints, targets, { homes: [c] });
   await look();
-  // Nobody is there to take it: it was not sent, and what only this node knows stays so.
+  // No replica is up, so the hint stays unsent.
   expect([targets.c.deliveries, store.hints.get(a, keyOf('k'))?.unsent]).toEqual([0, true]);
   targets.c.up = true;
   await look(31_000);
@@ -405,7 +405,7 @@ test('a hint that a home could not be given is tried there again while its targe
   expect(targets.c.marks[0]).toBe(42);
 });
 
-test('a hint that one home has taken is not lost because another one refuses it as too old', async () => {
+test('a hint that one replica accepted is not lost when another rejects it as outdated', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target(), c: new Target() };
@@ -415,7 +415,7 @@ test('a hint that one home has taken is not lost because another one refuses it 
   expect([targets.b.values('k'), store.hints.targets().get(a), dropped]).toEqual([['v'], undefined, []]);
 });
 
-test('the hints of a node that is no member any more go to the homes', async () => {
+test('sends the hints for a former member to the current replicas', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target() };
@@ -424,7 +424,7 @@ test('the hints of a node that is no member any more go to the homes', async () 
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
-test('a hint of a bucket that is in the configuration no more is dropped, and counted', async () => {
+test('drops and counts the hints of a deleted bucket', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };

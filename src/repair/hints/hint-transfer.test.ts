@@ -6,7 +6,7 @@ import { a, b, keep, openStore, written } from '../../../test/support/services/h
 import { systemEnv } from '../../env/system-env.ts';
 import { HintTransfer } from './hint-transfer.ts';
 
-/** Hints for `a` and `b`. Only those for keys that begin with `due` have to go. */
+/** Sets up hints for `a` and `b`. Only keys that start with `due` block the change. */
 async function start(isLeaving = false) {
   const env = new FakeEnv();
   const store = await openStore();
@@ -34,7 +34,7 @@ async function start(isLeaving = false) {
   };
 }
 
-test('hints that count are waited for until their targets have them, and only those that are due', async () => {
+test('waits only for hints of acknowledged writes that block the change, until they are delivered', async () => {
   const { store, targets, look, layout, left } = await start();
   const { record } = written(await store.write('other', 'v'));
   await keep(store, 'due-later', record, { target: b });
@@ -54,7 +54,7 @@ test('hints that count are waited for until their targets have them, and only th
   expect(await left()).toBeUndefined();
 });
 
-test('hints that are refused for a minute hold nothing up, and somebody is told once', async () => {
+test('stops waiting for hints that have been rejected for a minute, and logs one warning', async () => {
   const { store, targets, look, layout, givenUp, left } = await start();
   await store.write('due', 'v');
   targets.a.response = 'refused';
@@ -68,7 +68,7 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
   layout.adopt();
   await left();
   expect(givenUp).toEqual(['a', 'a']);
-  // An unreachable target is no reason to leave its hints behind.
+  // The change keeps waiting for a target that is only unreachable.
   targets.a.response = 'confirmed';
   await passMinute();
   await store.write('due', 'v');
@@ -78,7 +78,7 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
   expect(await left()).toBe(a);
 });
 
-test('a target that refused its hints and then went away is waited for', async () => {
+test('waits for a target that rejected its hints and then went down', async () => {
   const { store, targets, look, givenUp, left } = await start();
   await store.write('due', 'v');
   targets.a.response = 'refused';
@@ -89,7 +89,7 @@ test('a target that refused its hints and then went away is waited for', async (
   expect([await left(), givenUp]).toEqual([a, []]);
 });
 
-test('a hint that was passed is waited for once a write that counts was merged into it', async () => {
+test('waits for a skipped hint once an acknowledged write is merged into it', async () => {
   const { store, left } = await start();
   const { record } = written(await store.write('other', 'v'));
   for (const name of ['due-1', 'due-2', 'due-3']) await keep(store, name, record);
@@ -98,7 +98,7 @@ test('a hint that was passed is waited for once a write that counts was merged i
   for (let i = 0; i < 2; i++) expect(await left()).toBe(a);
 });
 
-test('hints that come while a change waits do not hold it up, unless the node leaves', async () => {
+test('hints that arrive during the wait block the change only if the node is leaving', async () => {
   for (const [isLeaving, expected] of [
     [false, undefined],
     [true, a],

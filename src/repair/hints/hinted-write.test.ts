@@ -12,7 +12,7 @@ import {
 import { allWrites } from '../../core/causality/clocks.ts';
 import { emptyContext, mergeRecords } from '../../core/causality/record.ts';
 
-test('writes that follow one another count on, as long as every hint is there', async () => {
+test('consecutive writes continue the epoch as long as every hint is present', async () => {
   const store = await openStore();
   const first = written(await store.write('k', 'v1'));
   const second = written(await store.write('k', 'v2'));
@@ -20,11 +20,11 @@ test('writes that follow one another count on, as long as every hint is there', 
   expect(valuesOf(second.record)).toEqual(['v2']);
 });
 
-test('a write of which one hint is gone and an older one is left does not take its dot again', async () => {
+test('does not reuse a dot when one target has only an older hint', async () => {
   const small = await openStore();
   await small.write('k', 'v1');
   const room = small.hints.bytes;
-  // Room for a longer hint at one target only: the other keeps the older one.
+  // Only one target has room for a longer hint, so the other keeps the older one.
   const store = await openStore(small.engine, room + 60);
   const second = written(await store.write('k', 'a value that is longer by about fifty bytes'));
   expect(second.hinted).toBe(1);
@@ -33,12 +33,12 @@ test('a write of which one hint is gone and an older one is left does not take i
   const third = written(await store.write('k', 'v3'));
   expect(third.dot).not.toEqual(second.dot);
   expect(third.dot.epoch).toBeGreaterThan(second.dot.epoch);
-  // At the target that has the second write already, both meet as siblings: neither hides the other.
+  // On the target that already has the second write, the two writes become siblings.
   const merged = mergeRecords(second.record, third.record, 'siblings');
   expect(valuesOf(merged)).toEqual(['a value that is longer by about fifty bytes', 'v3']);
 });
 
-test('hints that differ are one record together', async () => {
+test('merges differing hints into one record', async () => {
   const small = await openStore();
   await small.write('k', 'v1');
   const store = await openStore(small.engine, small.hints.bytes + 60);
@@ -48,13 +48,13 @@ test('hints that differ are one record together', async () => {
   expect(third.hinted).toBe(2);
 });
 
-test('full is said before anything is stored', async () => {
+test('reports a full hint store without storing anything', async () => {
   const store = await openStore(undefined, 10);
   expect(await store.write('k', 'v')).toEqual({ kind: 'full' });
   expect(store.hints.bytes).toBe(0);
 });
 
-test('a disk that fails in the first hint leaves the outcome open', async () => {
+test('a disk failure during the first hint leaves the outcome unknown', async () => {
   const store = await openStore();
   store.engine.hold();
   const writing = store.write('k', 'v');
@@ -65,7 +65,7 @@ test('a disk that fails in the first hint leaves the outcome open', async () => 
   expect(await store.write('k', 'v')).toMatchObject({ kind: 'storage-failed', begun: false });
 });
 
-test('a context from elsewhere that is not reached is refused, and nothing is stored', async () => {
+test('rejects a context that is ahead of the local hints, and stores nothing', async () => {
   const store = await openStore();
   const dot = { replica: 9 as never, epoch: 1, counter: 2 };
   const outcome = await store.write('k', 'v', { ...emptyContext, dots: [dot] });
@@ -73,7 +73,7 @@ test('a context from elsewhere that is not reached is refused, and nothing is st
   expect(store.hints.bytes).toBe(0);
 });
 
-test('a context with closed epochs is refused, because nobody can tell which writes it means', async () => {
+test('rejects a context with compacted epochs, because no replica can expand them', async () => {
   const store = await openStore();
   const closed = { replica: 9 as never, epoch: 3, counter: allWrites };
   const outcome = await store.write('k', 'v', { ...emptyContext, clock: [closed] });
@@ -81,11 +81,11 @@ test('a context with closed epochs is refused, because nobody can tell which wri
   expect(store.hints.bytes).toBe(0);
 });
 
-test('a write does not count on where another node has had this one keep something of the key', async () => {
+test('opens a new epoch if this node holds hints for the key on behalf of another node', async () => {
   const store = await openStore();
   const first = written(await store.write('k', 'v1'));
   const second = written(await store.write('k', 'v2', first.context));
-  // Both targets get the second and confirm it; then others have this node keep the first for both.
+  // Both targets confirm the second write. Other nodes then store the first write here as a hint for both.
   for (const target of [a, b]) {
     const { record } = store.hints.get(target, keyOf('k')) as { readonly record: Uint8Array };
     await store.hints.remove(target, keyOf('k'), record);
@@ -96,7 +96,7 @@ test('a write does not count on where another node has had this one keep somethi
   expect(valuesOf(mergeRecords(second.record, third.record, 'siblings'))).toEqual(['v2', 'v3']);
 });
 
-test('a node that leaves the cluster begins no write that it would have to keep', async () => {
+test('a leaving node starts no hinted writes', async () => {
   const store = await openStore();
   store.isLeaving = true;
   expect(await store.write('k', 'v')).toEqual({ kind: 'abandoned' });

@@ -1,10 +1,10 @@
-/** Hints whose target is no home of the key any more. */
+/** Tests hints whose target is no longer a replica of the key. */
 
 import { expect, test } from 'vitest';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, b, keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 
-test('after a change of owners the hints of a target that is away are searched again for some that belong to others now', async () => {
+test('rescans the hints of an unavailable target after a placement change', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -20,7 +20,7 @@ test('after a change of owners the hints of a target that is away are searched a
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
-test('a hint that a write from before a change of owners leaves for a former owner is found while that is away', async () => {
+test('finds a hint that a write from before a placement change stored for an unavailable former replica', async () => {
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
@@ -33,7 +33,7 @@ test('a hint that a write from before a change of owners leaves for a former own
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
-test('hints that come for a member that was declared lost go to the other homes within seconds', async () => {
+test('sends new hints for a lost member to the other replicas within seconds', async () => {
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
@@ -45,7 +45,7 @@ test('hints that come for a member that was declared lost go to the other homes 
   }
 });
 
-test('a write that joins a hint on its way to another home is handed over, too', async () => {
+test('also delivers a write that is merged into an in-flight misplaced hint', async () => {
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;

@@ -4,11 +4,11 @@ import { findSettledEpoch } from './settled-epoch.ts';
 
 function settledOf({ hints, identity }: Store): Promise<number> {
   const { replicaId, epochs } = identity;
-  // The writes of these tests have been waited for.
+  // The tests await their writes, so there is nothing to flush.
   return findSettledEpoch({ hints, replicaId, newest: () => epochs.newest, flush: async () => {} });
 }
 
-test('only epochs before the oldest in a hint are settled, and all once the hints have gone', async () => {
+test('settles only the epochs before the oldest hinted one, and all epochs once the hints are gone', async () => {
   const store = await openStore();
   expect(await settledOf(store)).toBe(0);
   const [first, second] = [written(await store.write('k1', 'v')), written(await store.write('k2', 'v'))];
@@ -16,7 +16,7 @@ test('only epochs before the oldest in a hint are settled, and all once the hint
   expect(await settledOf(store)).toBe(0);
   for (const target of [a, b]) await store.hints.remove(target, keyOf('k1'), first.bytes);
   expect(await settledOf(store)).toBe(1);
-  // Also after a restart, which gives up the rest of a block of epochs.
+  // This also holds after a restart, which discards the rest of a block of epochs.
   expect(await settledOf(await openStore(store.engine))).toBe(1);
   await store.hints.remove(a, keyOf('k2'), second.bytes);
   expect(await settledOf(store)).toBe(1);

@@ -1,11 +1,11 @@
-/** Hints that wait for their turn while the cluster map changes. */
+/** Tests hints that are queued for replay while the cluster map changes. */
 
 import { expect, test } from 'vitest';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { nodeId } from '../../core/identity.ts';
 
-test('a hint whose key gets another owner meanwhile goes to the new owner', async () => {
+test('sends a queued hint to the new replica if its key moves', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const c = nodeId('c');
@@ -26,7 +26,7 @@ test('a hint whose key gets another owner meanwhile goes to the new owner', asyn
   ]);
 });
 
-test('a hint that is dropped with its bucket meanwhile does not reach the next bucket of that name', async () => {
+test('a queued hint whose bucket is deleted does not reach a new bucket with the same name', async () => {
   const store = await openStore();
   const { bytes } = written(await store.write('k', 'old'));
   const { record } = written(await store.write('other', 'new'));
@@ -41,14 +41,14 @@ test('a hint that is dropped with its bucket meanwhile does not reach the next b
   expect(targets.a.values('k')).toEqual(['new']);
 });
 
-test('a hint goes by the map under which its receivers were found, although there is another one when it may be sent', async () => {
+test('sends a hint with the map version that selected its receivers, even if the map has since changed', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let mapNumber = 1;
   const { look, mapNumbers } = startReplay(store.hints, targets, { mapNumber: () => mapNumber });
-  // It has to be on the disk that the hint is about to be sent.
+  // The hint must be marked as sent on disk before it's sent.
   store.engine.hold();
   await look();
   expect(targets.a.deliveries).toBe(0);

@@ -9,7 +9,7 @@ import type { CheckedPlace } from './tombstone-policy.ts';
 const graceMs = 1_000;
 const nowMs = 10_000;
 
-test('a walk reads records that are due or overdue, and asks the throttle for them', async () => {
+test('a scan reads records that are due or overdue, and charges the throttle for them', async () => {
   const entry = (name: number, arrivedAtMs: number): IndexedTombstone => {
     const recordKey = Uint8Array.of(name);
     return { partition: partitionId(1), recordKey, arrivedAtMs, digest: undefined };

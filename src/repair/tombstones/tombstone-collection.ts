@@ -48,7 +48,6 @@ export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
 }
 
 export interface CollectionCounters {
-  /** The number of records removed. */
   collected: number;
   /** The number of completed index scans. */
   passes: number;

@@ -35,7 +35,7 @@ function policyWith(dependencies: object, layout: object = {}): TombstonePolicy 
   return new TombstonePolicy(all as unknown as TombstonePolicyDependencies, 1_000);
 }
 
-/** Node `a` with the store 1, and `b` with 2, are the homes; the store 3 is of another member. */
+/** The replicas are `a` with store 1 and `b` with store 2. Store 3 belongs to another member. */
 const check = policyWith(
   {
     exchanges: {
@@ -49,7 +49,7 @@ const writtenAt = 5_000;
 const collected = { mark: 1, diedMicros: writtenAt - 1 };
 const collectedLater = { mark: 1, diedMicros: writtenAt };
 
-/** A version of each store, which have seen one write of this node. */
+/** Returns a record with one version per store, each of which has seen one write of this node. */
 function recordOf(...stores: readonly number[]): Uint8Array {
   return recordUnder(3, ...stores);
 }
@@ -81,10 +81,10 @@ function deletionBy(id: number): Uint8Array {
   return encodeRecord({ clock: [dot], versions: [version] }, crc32);
 }
 
-test('a late hint may be taken where all that was collected died before it was written, and where no clock can have lied', () => {
+test('accepts a late hint only if it is newer than all collected tombstones and clock skew cannot matter', () => {
   expect(check.outlives(place, recordOf(stranger), collected)).toBe(true);
   expect(check.outlives(place, recordOf(stranger), collectedLater)).toBe(false);
-  // Of a store that was a home once, when deletions of its writes were collected.
+  // This store was once a replica, so tombstones for its writes may have been collected.
   expect(check.outlives(place, recordUnder(2, stranger), collected)).toBe(false);
   for (const made of [[self], [replica], [replica, stranger]]) {
     expect(check.outlives(place, recordOf(...made), collected)).toBe(false);
@@ -93,7 +93,7 @@ test('a late hint may be taken where all that was collected died before it was w
   }
 });
 
-test('a deletion of this store is collected whatever its epochs are named by, and whoever has not greeted yet', () => {
+test('collects a local deletion under any of the IDs of this store, even before all handshakes', () => {
   const compared = {
     confirmedBeforeMs: 1e9,
     collectableBeforeMs: 1e9,
@@ -112,16 +112,16 @@ test('a deletion of this store is collected whatever its epochs are named by, an
   expect(alone.stateOf(place, deletionBy(self)).kind).toBe('deletable');
   expect(alone.stateOf(place, deletionBy(nextReplicaId(self))).kind).toBe('deletable');
   expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('waiting');
-  // That store was a home when it made the deletion, or has handed its hints over since.
+  // That store was a replica when it wrote the deletion, or has replayed its hints since.
   map.settled = [{ store: stranger, newest: 1 }];
   expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('deletable');
 });
 
-test('a deletion is overdue until its other homes have been compared with, and no longer', () => {
+test('a tombstone is overdue only until all other replicas have synced', () => {
   const arrivedAtMs = 5_000;
   let confirmedBeforeMs: number | undefined;
   const waiting = policyWith({
-    // An earlier comparison is relied on, and says nothing of what came after it.
+    // Collection relies on an earlier exchange, which says nothing about later records.
     exchanges: {
       of: () => ({ confirmedBeforeMs, collectableBeforeMs: 1, deletableBeforeMs: 1, collectedMark: 1 }),
       mayBeElsewhere: () => false,
@@ -138,7 +138,7 @@ test('a deletion is overdue until its other homes have been compared with, and n
   expect(stateAfter(arrivedAtMs + 1)).toEqual({ kind: 'waiting', overdue: false });
 });
 
-test('while owners change nothing is aged or collectable, and a new map gives the other homes time to be compared with', () => {
+test('nothing is aged or collectable during a membership change, and a new map resets the overdue timer', () => {
   let compared: number | undefined = 90_000;
   const nowMs = 100_000;
   const buckets = new Map([['default', { replication: 2 }]]);
@@ -174,7 +174,7 @@ test('while owners change nothing is aged or collectable, and a new map gives th
   layout.step = undefined;
   expect(says()).toEqual([true, true, 'deletable']);
 
-  // What lies there of a bucket that was removed once was not part of any comparison until the bucket came back.
+  // No exchange covered the leftover records of a deleted bucket until the bucket was recreated.
   const left = { ...place, recordKey: new TextEncoder().encode('again\0key') };
   buckets.set('again', { replication: 2 });
   changing.layoutChanged(mapOf('a'), mapOf('a'));
@@ -191,7 +191,7 @@ test('while owners change nothing is aged or collectable, and a new map gives th
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: false });
 });
 
-test('deletions that wait for a slow disk are not all looked up again for each further one', () => {
+test('does not recheck all pending tombstones on every write when the disk is slow', () => {
   let lookups = 0;
   const busy = policyWith({
     index: { put: async () => undefined },

@@ -262,15 +262,13 @@ export class TombstonePolicy {
     for (const [name, { recordKey }] of this.#arriving) {
       if (!this.#deps.replica.isPending(recordKey)) this.#arriving.delete(name);
     }
-    // With a slow disk, all entries may remain. Double the threshold, because rechecking them on every arrival would stall the
-    // node.
+    // With a slow disk, all entries may remain, and rechecking them on every arrival would stall the node.
     this.#checkAt = Math.max(arrivingMin, 2 * this.#arriving.size);
   }
 
   /**
-   * Whether the record supersedes a write that another store may still hold undelivered, in which case the tombstone must stay.
-   * Writes at ANY leave such dots when no replica is reachable. Dots of former replicas look the same until the membership change
-   * ends.
+   * Whether the record supersedes a write that another store may still hold undelivered, so that the tombstone must stay. Writes at
+   * ANY leave such dots when no replica is reachable. Dots of former replicas look the same until a membership change ends.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;
