@@ -69,10 +69,11 @@ const pythonLibrary: Call = async (config, method, put) => {
 
 const unavailable = { fail: { code: 'UNAVAILABLE' } } as const;
 
-test('TypeScript (grpc-js) retries only the failures that the config lists', () =>
-  retries(typescript));
+test('TypeScript (grpc-js) retries only the failures that the config lists', () => retries(typescript));
 
-test('Python (grpcio) retries only the failures that the config lists', { tags: 'slow' }, async ({ skip }) => {
+test('Python (grpcio) retries only the failures that the config lists', { tags: 'slow' }, async ({
+  skip,
+}) => {
   if (!existsSync(python)) {
     if (process.env['CONFORMANCE_CLIENTS'] === 'all')
       expect.fail('clients/python/run/setup has not been run');

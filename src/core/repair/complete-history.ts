@@ -2,7 +2,7 @@
  * Tracks, for each store, the epochs whose writes this node has provably all seen. Vector clock compaction (closed-epochs.ts) needs
  * this proof. Without it, an unseen write would be mistaken for a known one and dropped.
  *
- * A cycle starts by recording each store's newest epoch. A store stops writing a key under earlier epochs when it opens a new one,
+ * A cycle starts by recording each store's newest epoch. Opening an epoch for a key ends the store's earlier epochs for that key,
  * so all their writes already exist in a record, a hint or a message. Three steps follow, each covering all peers:
  *
  *   messages  A grace period passes, so earlier messages have arrived or never will.

@@ -69,7 +69,11 @@ const handshake = { formerReplicaId: 0, formerMark: 0 };
 
 test.each([
   ['the same process again', { ...process, ...handshake }, true],
-  ['a later process with the same store', { ...process, ...handshake, generation: 2, openedAtMark: 100 }, true],
+  [
+    'a later process with the same store',
+    { ...process, ...handshake, generation: 2, openedAtMark: 100 },
+    true,
+  ],
   ['a rolled-back store', { ...process, ...handshake, generation: 2, openedAtMark: 99 }, false],
   ['a new empty store', { replicaId: 8, generation: 2, openedAtMark: 0, ...handshake }, false],
   [

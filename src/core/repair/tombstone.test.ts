@@ -87,12 +87,7 @@ test.each<[string, Partial<TombstoneTimes>, Partial<typeof rules>, Partial<typeo
     {},
     {},
   ],
-  [
-    'one replica has never synced',
-    { collectableBeforeMs: undefined, deletableBeforeMs: undefined },
-    {},
-    {},
-  ],
+  ['one replica has never synced', { collectableBeforeMs: undefined, deletableBeforeMs: undefined }, {}, {}],
   ['the arrival time is unknown', { arrivedAtMs: undefined }, {}, {}],
   ['the record arrived less than a grace period ago', {}, { nowMs: 1_099 }, {}],
   ['the record has expired by the clock but not by running time', {}, {}, { ttlMicros: 1 }],

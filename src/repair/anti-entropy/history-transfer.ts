@@ -65,7 +65,8 @@ export class HistoryTransfer {
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);
     for (const { partition, round, floor, leaderStore, leaderProcess } of promises) {
-      if (partition >= layout.partitions) throw new MalformedError(`a promise names unknown partition ${partition}`);
+      if (partition >= layout.partitions)
+        throw new MalformedError(`a promise names unknown partition ${partition}`);
       const leader = leaderStore === 0 ? undefined : { store: leaderStore, process: leaderProcess };
       const place = { replication: ownerClass, partition: partition as PartitionId };
       await acceptor.learn(place, { round, floor, leader });
