@@ -3,7 +3,7 @@
  * life. Dynamo (section 4.7) leaves this problem open, and riak_kv and Cassandra rely on clocks and operators. Expired values read
  * as deletions and follow the same rules.
  *
- * A record goes through these states:
+ * Each of these states implies the ones before it, except that a record can be confirmed before it is aged:
  * - perishable: every version, and any CRDT state, is deleted or has an expiry. Only such records are collected.
  * - aged: dead for longer than the grace period by the hybrid clock. This says nothing about other replicas.
  * - confirmed: synced with every other replica since it arrived. Listings omit records that are aged and confirmed, so replicas
