@@ -1,23 +1,22 @@
 /**
- * Which folder may import which. `docs/internals/architecture.md` draws it; this file makes it true:
+ * Enforces the layering shown in `docs/internals/architecture.md`:
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *
- * Only `api` and `node` know `grpc-server`. Every shell folder may import `config`, `observe` and `layout`, and the ports also `grpc`,
- * `http2` and `tls`.
+ * Only `api` and `node` may import `grpc-server`. Every shell folder may import `config`, `observe` and `layout`. The ports may
+ * also import `grpc`, `http2` and `tls`.
  *
- * Rules say what the author should do instead. `test/fences` plants a violation of each and expects its name.
- * Two traps: dependency-cruiser reads TypeScript 7 only through @swc/core and otherwise cruises nothing and is
- * content, so `tools/check.ts` counts the modules; and it names Node's built-ins without `node:`, so rules about
- * them go by dependency type.
+ * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser has
+ * two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the modules. It also
+ * reports Node's built-ins without `node:`, so rules match them by dependency type.
  */
 
 const services = 'coordinator|linearizable|replica|membership|repair|reconfiguration|scan|watch';
 
-/** Production sources below `path`: tests may import what they test with. */
+/** Matches the non-test sources under `path`. Tests may import anything that they need. */
 const sources = (path) => ({ path, pathNot: '[.]test[.]ts$' });
 
-/** Sources outside of the folders named: what the folder under rule must not reach. */
+/** Matches the sources outside the given folders. */
 const outside = (folders) => ({ path: '^src/', pathNot: `^src/(${folders})/` });
 
 const packages = ['npm', 'npm-dev', 'npm-optional', 'npm-peer', 'npm-no-pkg', 'npm-unknown'];
@@ -27,14 +26,14 @@ module.exports = {
     {
       name: 'core-does-no-io',
       severity: 'error',
-      comment: 'core decides and does nothing: pass the effect in from the shell',
+      comment: 'core performs no I/O: pass the effect in from the shell',
       from: sources('^src/core/'),
       to: { dependencyTypes: ['core'] },
     },
     {
       name: 'core-imports-no-package',
       severity: 'error',
-      comment: 'core imports only itself: pass the function in from the shell, as the ring takes its hash',
+      comment: 'core cannot import packages: pass the function in from the shell, like the hash of the ring',
       from: sources('^src/core/'),
       to: { dependencyTypes: packages },
     },
@@ -42,35 +41,35 @@ module.exports = {
       name: 'core-knows-no-shell',
       severity: 'error',
       comment:
-        'core imports only itself: declare the interface where it is used, and implement it in the shell',
+        'core cannot import the shell: declare an interface in core, and implement it in the shell',
       from: sources('^src/core/'),
       to: outside('core'),
     },
     {
       name: 'env-stands-on-core',
       severity: 'error',
-      comment: 'env is clock, timers, chance, disk and network, and knows nobody who uses them',
+      comment: 'env provides the clock, timers, randomness, disk and network, and cannot import its users',
       from: sources('^src/env/'),
       to: outside('env|core'),
     },
     {
       name: 'config-stands-on-env',
       severity: 'error',
-      comment: 'everybody may import config, so config imports nobody but env and core',
+      comment: 'any folder may import config, so config may import only env and core',
       from: sources('^src/config/'),
       to: outside('config|env|core'),
     },
     {
       name: 'observe-stands-on-env',
       severity: 'error',
-      comment: 'everybody may import observe, so observe imports nobody but env and core',
+      comment: 'any folder may import observe, so observe may import only env and core',
       from: sources('^src/observe/'),
       to: outside('observe|env|core'),
     },
     {
       name: 'storage-stands-on-env',
       severity: 'error',
-      comment: 'storage keeps bytes and knows no messages and no services',
+      comment: 'storage handles bytes, and cannot import messages or services',
       from: sources('^src/storage/'),
       to: outside('storage|config|observe|env|core'),
     },
@@ -78,7 +77,7 @@ module.exports = {
       name: 'layout-stands-on-config',
       severity: 'error',
       comment:
-        'everybody may ask the layout who owns what, so layout imports nobody but config, env and core',
+        'any folder may import layout, so layout may import only config, env and core',
       from: sources('^src/layout/'),
       to: outside('layout|config|env|core'),
     },
@@ -86,21 +85,21 @@ module.exports = {
       name: 'tls-stands-on-config',
       severity: 'error',
       comment:
-        'tls finds out who is at the other end of a connection, and knows nothing of what is said on it',
+        'tls authenticates connections, and cannot import the protocols that run over them',
       from: sources('^src/tls/'),
       to: outside('tls|config|observe|env|core'),
     },
     {
       name: 'access-stands-on-config',
       severity: 'error',
-      comment: 'access finds out who calls and what they may do, and knows neither ports nor messages',
+      comment: 'access authenticates and authorizes callers, and cannot import ports or messages',
       from: sources('^src/access/'),
       to: outside('access|config|observe|env|core'),
     },
     {
       name: 'http2-stands-on-env',
       severity: 'error',
-      comment: 'http2 and grpc carry bytes and know neither clients nor nodes: pass in a receiver instead',
+      comment: 'http2 and grpc only transport bytes, and cannot import client or node code: pass in a receiver',
       from: sources('^src/(http2|grpc)/'),
       to: outside('http2|grpc|env|core'),
     },
@@ -108,7 +107,7 @@ module.exports = {
       name: 'grpc-server-stands-on-env',
       severity: 'error',
       comment:
-        'port carries messages of clients: what a method does is handed to it by api through an interface',
+        'grpc-server only transports client messages: api supplies the handlers through an interface',
       from: sources('^src/grpc-server/'),
       to: outside('grpc-server|grpc|http2|tls|gen|config|observe|env|core'),
     },
@@ -116,7 +115,7 @@ module.exports = {
       name: 'peer-link-stands-on-env',
       severity: 'error',
       comment:
-        'peer-link carries messages between nodes: what a call does is handed to it by node/ through an interface',
+        'peer-link only transports messages between nodes: node/ supplies the handlers through an interface',
       from: sources('^src/peer-link/'),
       to: outside('peer-link|grpc|http2|tls|gen|config|observe|env|core'),
     },
@@ -124,7 +123,7 @@ module.exports = {
       name: 'only-api-and-node-know-the-grpc-server',
       severity: 'error',
       comment:
-        'api turns what clients send into the terms of the store: pass on those, not messages of the port',
+        'api converts client messages to internal types: pass those types on, not the messages',
       from: { path: '^src/', pathNot: '^src/(grpc-server|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
       to: { path: '^src/grpc-server/' },
     },
@@ -132,14 +131,14 @@ module.exports = {
       name: 'nobody-below-imports-api',
       severity: 'error',
       comment:
-        'api calls the services, never the other way round: declare the interface you need, and let node/ pass it in',
+        'api calls the services, not the reverse: declare the interface that you need, and let node/ pass it in',
       from: { path: '^src/', pathNot: '^src/(api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
       to: { path: '^src/api/' },
     },
     {
       name: 'gen-stands-alone',
       severity: 'error',
-      comment: 'src/gen comes from proto and is not edited',
+      comment: 'src/gen is generated from proto/ and must not be edited',
       from: { path: '^src/gen/' },
       to: outside('gen'),
     },
@@ -147,7 +146,7 @@ module.exports = {
       name: 'services-do-not-meet',
       severity: 'error',
       comment:
-        'node/ introduces the services to each other: declare the interface you need, and let it be passed in',
+        'node/ wires the services together: declare the interface that you need, and let node/ pass it in',
       from: sources(`^src/(${services})/`),
       to: { path: `^src/(${services})/`, pathNot: '^src/$1/' },
     },
@@ -155,7 +154,7 @@ module.exports = {
       name: 'hints-know-no-trees',
       severity: 'error',
       comment:
-        'hints and comparisons repair independently, so that each covers for the other: node/ introduces them',
+        'hints and anti-entropy must stay independent, so that each backs up the other: wire them in node/',
       from: sources('^src/repair/hints/'),
       to: { path: '^src/repair/(anti-entropy|tombstones)/' },
     },
@@ -163,42 +162,42 @@ module.exports = {
       name: 'trees-know-no-hints',
       severity: 'error',
       comment:
-        'hints and comparisons repair independently, so that each covers for the other: node/ introduces them',
+        'hints and anti-entropy must stay independent, so that each backs up the other: wire them in node/',
       from: sources('^src/repair/(anti-entropy|tombstones)/'),
       to: { path: '^src/repair/hints/' },
     },
     {
       name: 'nobody-imports-node',
       severity: 'error',
-      comment: 'node/ is the composition root: only the command line builds nodes',
+      comment: 'node/ is the composition root: only the CLI may create nodes',
       from: { path: '^src/', pathNot: '^src/(node/|cli/|main[.]ts$)|[.]test[.]ts$' },
       to: { path: '^src/node/' },
     },
     {
       name: 'nobody-imports-cli',
       severity: 'error',
-      comment: 'the command line is the outermost layer: move what others need inwards',
+      comment: 'the CLI is the outermost layer: move shared code to a lower layer',
       from: { path: '^src/', pathNot: '^src/(cli/|main[.]ts$)|[.]test[.]ts$' },
       to: { path: '^src/(cli/|main[.]ts$)' },
     },
     {
       name: 'sources-import-no-tests',
       severity: 'error',
-      comment: 'what ships does not depend on tests, benchmarks or tools',
+      comment: 'production code cannot import tests, benchmarks or tools',
       from: sources('^src/'),
       to: { path: '^(test|bench|tools|examples)/|[.]test[.]ts$' },
     },
     {
       name: 'sources-import-no-dev-dependency',
       severity: 'error',
-      comment: 'what ships must be in "dependencies" of package.json',
+      comment: 'packages that production code imports must be in "dependencies" in package.json',
       from: sources('^src/'),
       to: { dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'] },
     },
     {
       name: 'no-cycles',
       severity: 'error',
-      comment: 'files that need each other are one file, or lack a third that both import',
+      comment: 'circular import: merge the files, or move the shared code to a third file',
       from: {},
       to: { circular: true },
     },

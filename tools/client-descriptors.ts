@@ -1,13 +1,13 @@
 /**
- * Prints the SHA-256 of the client API's descriptors, without comments: what clients in other languages keep beside the code
- * that they generated, so that a change of the API which a client has not followed is noticed.
+ * Prints the SHA-256 of the client API's descriptors, ignoring comments. Clients in other languages store this hash next to their
+ * generated code to detect when that code is stale.
  *
- *     node tools/client-descriptors.ts               prints it
- *     node tools/client-descriptors.ts --check FILE  fails unless FILE has it, as its first word of 64 hexadecimal digits
+ *     node tools/client-descriptors.ts               prints the hash
+ *     node tools/client-descriptors.ts --check FILE  fails unless the first 64-digit hex word in FILE matches
  *
- * Imported files (google.protobuf) are left out: they change with the compiler, and no client generates them from here. So are
- * cluster.proto, access.proto and export.proto, because clients store and read keys, and `kindred` changes members and permissions, and
- * makes backups.
+ * Imported files (google.protobuf) are excluded, because they change with the compiler and no client generates them from here.
+ * cluster.proto, access.proto and export.proto are also excluded, because only the `kindred` CLI manages members, permissions and
+ * backups.
  */
 
 import { execFileSync } from 'node:child_process';
@@ -51,8 +51,8 @@ else {
   const found = /\b[0-9a-f]{64}\b/.exec(readFileSync(resolve(values.check), 'utf8'))?.[0];
   if (found !== expected) {
     process.stderr.write(
-      `${values.check} says ${found ?? 'nothing'}, and proto/kindred/v1 is ${expected}:\n` +
-        "the client's generated code is not of this API. Run its run/generate, and commit what that changes.\n",
+      `${values.check} has the hash ${found ?? '(none)'}, but proto/kindred/v1 has ${expected}:\n` +
+        "the client's generated code is out of date. Run its run/generate script and commit the changes.\n",
     );
     process.exitCode = 1;
   }

@@ -1,18 +1,17 @@
-/** Runs the tools of node_modules/.bin for the checks: output collected, time bounded, no stdin. */
+/** Runs tools from node_modules/.bin with captured output, a timeout and no stdin. */
 import { spawn } from 'node:child_process';
 import { delimiter, join } from 'node:path';
 
-/** The root of the repository. */
 export const root: string = join(import.meta.dirname, '..');
 
-/** How a tool ended, and all that it wrote, in the order in which it came. */
+/** A tool's exit code and its output, in the order of arrival. */
 export interface CommandResult {
   readonly exitCode: number;
   readonly stdout: string;
   readonly output: string;
 }
 
-/** Runs `program` in `folder` and waits for its end. A program that cannot start or is killed has exit code 1 or above. */
+/** Runs `program` in `folder` until it exits. The exit code is nonzero if the program fails to start or is killed. */
 export function runCommand(
   program: string,
   args: readonly string[],
@@ -23,13 +22,13 @@ export function runCommand(
     const child = spawn(program, args, {
       cwd: folder,
       stdio: ['ignore', 'pipe', 'pipe'],
-      // The tools' own shebangs must find the Node of node_modules, whatever the machine has.
+      // Make the tools' shebangs resolve to the Node in node_modules, not the system one.
       env: { ...process.env, PATH: join(root, 'node_modules', '.bin') + delimiter + process.env['PATH'] },
     });
     let stdout = '';
     let output = '';
     const timer = setTimeout(() => {
-      output += `\n${program} did not end within ${timeoutMs / 1000} s\n`;
+      output += `\n${program} timed out after ${timeoutMs / 1000} s\n`;
       child.kill('SIGKILL');
     }, timeoutMs);
     child.stdout.setEncoding('utf8').on('data', (text: string) => {

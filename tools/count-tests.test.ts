@@ -25,7 +25,7 @@ async function lastLine(files: readonly unknown[] | undefined, exitCode: string,
 }
 
 test.each([
-  ['all is well', [file('passed', 'passed', 'passed')], '0', '0', '2 passed, 0 failed', 0],
+  ['all tests passed', [file('passed', 'passed', 'passed')], '0', '0', '2 passed, 0 failed', 0],
   [
     'skipped tests are shown',
     [file('passed', 'passed', 'skipped', 'todo')],
@@ -44,14 +44,14 @@ test.each([
   ],
   ['a file did not load', [file('failed'), file('passed', 'passed')], '1', '0', '1 passed, 1 failed', 1],
   ['an error outside of tests', [file('passed', 'passed')], '1', '0', '1 passed, 1 failed', 1],
-  ['a step failed before', [file('passed', 'passed')], '0', '1', '1 passed, 1 failed', 1],
+  ['an earlier step failed', [file('passed', 'passed')], '0', '1', '1 passed, 1 failed', 1],
   ['two steps failed', [file('passed', 'passed')], '0', '2', '1 passed, 2 failed', 1],
   ['the run crashed', undefined, '124', '0', '0 passed, 1 failed', 1],
 ] as const)('%s', async (_, files, exitCode, failedSteps, line, expectedExitCode) => {
   expect(await lastLine(files, exitCode, failedSteps)).toEqual({ line, exitCode: expectedExitCode });
 });
 
-test('what one run leaves to another is not skipped', async () => {
+test('a test that another run executed does not count as skipped', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'kindred-count-'));
   try {
     const runs: string[] = [];

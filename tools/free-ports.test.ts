@@ -4,8 +4,8 @@ import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import { freePortBase, freePorts } from './free-ports.ts';
 
-// A proxy of the conformance suite once stood on the port of a node that had not started yet.
-test('no port is given twice, though nothing listens on it yet', async () => {
+// Otherwise a proxy could take the port of a node that hasn't started yet.
+test('never returns a port twice, even before anything listens on it', async () => {
   const given: number[] = [];
   for (let asked = 0; asked < 200; asked++) given.push(...(await freePorts(3)));
   const base = await freePortBase(2);
@@ -14,7 +14,7 @@ test('no port is given twice, though nothing listens on it yet', async () => {
   expect(new Set(given).size).toBe(given.length);
 });
 
-test('nor to two processes', async () => {
+test('never returns the same port to two processes', async () => {
   const own = await freePorts(90);
   const program = `
     const { freePorts } = await import(${JSON.stringify(join(import.meta.dirname, 'free-ports.ts'))});

@@ -1,37 +1,35 @@
 /**
- * Ports on loopback for servers that tests and benchmarks start. None is given twice, whichever process asks: that a port was
- * free a moment ago does not keep another test from starting its server there first, nor from taking it while a node of this
- * one is down. So the ports are divided into blocks, and a process owns a block by listening on the first port of it: the
- * kernel gives it back however the process ends.
+ * Allocates loopback ports for tests and benchmarks, without duplicates across processes. Probing for a free port is not enough:
+ * another test could bind it first, or take it while a node is down. So ports are divided into blocks, and a process claims a block
+ * by listening on its first port. The kernel releases the claim however the process exits.
  *
- * They come from below the range that the kernel takes for outgoing connections: a port from within it may belong to somebody's
- * connection by the time the server starts.
+ * All ports are below the ephemeral range, where an outgoing connection could take one before the server starts.
  */
 
 import { createServer, type Server } from 'node:net';
 
-/** Linux begins to take ports for connections at 32,768; well-known services end far below 10,000. */
+/** Linux's ephemeral ports start at 32,768, and well-known services are far below 10,000. */
 const from = 10_000;
 const to = 32_000;
-/** Between a node's client, peer and HTTP port, where `kindred dev` chooses them. */
+/** The offset between a node's client, peer and HTTP ports in `kindred dev`. */
 const step = 100;
 const blockPorts = 3 * step;
 
 interface Block {
   readonly first: number;
-  /** Ports from `first + next` on, and those one and two steps higher, were never given. */
+  /** Ports from `first + next` upward are unallocated, as are the ports one and two steps above them. */
   next: number;
 }
 
 let current: Promise<Block> | undefined;
 
-/** Ports that nobody else is given. */
+/** Allocates `count` ports. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   const nodes = Math.ceil(count / 3);
   return portsOf(await freePortBase(nodes), nodes).slice(0, count);
 }
 
-/** A base from which the client, peer and HTTP ports (+0, +100, +200) of `count` nodes are given to nobody else. */
+/** Allocates the client, peer and HTTP ports (+0, +100, +200) for `count` nodes, and returns the base port. */
 export async function freePortBase(count: number): Promise<number> {
   if (count >= step) throw new RangeError(`${count} nodes need more ports than the ${step} of a block`);
   for (;;) {
@@ -44,7 +42,7 @@ export async function freePortBase(count: number): Promise<number> {
     }
     const base = block.first + block.next;
     block.next += count;
-    // What this module knows nothing of may listen there.
+    // An unrelated program may be listening on one of the ports.
     const free = await Promise.all(portsOf(base, count).map(isFree));
     if (free.every(Boolean)) return base;
   }
@@ -56,7 +54,7 @@ function portsOf(base: number, count: number): readonly number[] {
   );
 }
 
-/** A block that no living process owns. The search begins anywhere, so that processes that start together seldom meet. */
+/** Claims an unused block. The search starts at a random block, so that concurrent processes rarely collide. */
 async function ownBlock(): Promise<Block> {
   const blocks = Math.floor((to - from) / blockPorts);
   const begin = Math.floor(Math.random() * blocks);
@@ -64,7 +62,7 @@ async function ownBlock(): Promise<Block> {
     const first = from + ((begin + index) % blocks) * blockPorts;
     const owner = await listen(first);
     if (owner === undefined) continue;
-    // Held until the process ends, which it does not keep from ending.
+    // Hold the block until exit, without keeping the process alive.
     owner.unref();
     return { first, next: 1 };
   }
@@ -78,7 +76,7 @@ async function isFree(port: number): Promise<boolean> {
   return true;
 }
 
-/** Undefined when something listens there. */
+/** Resolves to undefined if the port is in use. */
 function listen(port: number): Promise<Server | undefined> {
   return new Promise((resolve) => {
     const server = createServer();

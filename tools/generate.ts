@@ -1,10 +1,10 @@
 /**
- * Makes src/gen from proto/, offline: TypeScript for every message and service (buf with ts-proto, see buf.gen.yaml),
- * and the descriptors that server reflection shows to clients.
+ * Generates src/gen from proto/ without network access: TypeScript for every message and service (buf with ts-proto, see
+ * buf.gen.yaml), and the descriptors for server reflection.
  *
  *     node tools/generate.ts [directory]
  *
- * The directory (default: src/gen) is emptied first. Given another one, a check can compare the two.
+ * The directory (default: src/gen) is emptied first. Pass a different one to compare its output with src/gen.
  */
 
 import { execFileSync } from 'node:child_process';
@@ -17,7 +17,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const output = resolve(process.argv[2] ?? join(root, 'src/gen'));
 const binaries = join(root, 'node_modules/.bin');
 
-/** Runs buf in the repository, with the Node that runs this file. */
+/** Runs buf in the repository, using the current Node binary. */
 function buf(...args: string[]): void {
   const path = [binaries, dirname(process.execPath), process.env['PATH'] ?? ''].join(delimiter);
   execFileSync(join(binaries, 'buf'), args, {
@@ -27,7 +27,7 @@ function buf(...args: string[]): void {
   });
 }
 
-/** A module rather than a file beside the code, so that it is found wherever the code is bundled or copied to. */
+/** Embeds the descriptors in a module, so that they survive bundling and copying. */
 function descriptorModule(descriptorSet: Uint8Array): string {
   const lines =
     Buffer.from(descriptorSet)
@@ -46,8 +46,8 @@ ${lines.join('\n')}
 }
 
 /**
- * ts-proto gives every `bytes` field a new empty array before it decodes a message, and a write between nodes has a dozen of them.
- * Nobody can change an empty array, so one does for all.
+ * Shares one empty array, which is safe because it can't be modified. ts-proto otherwise allocates one for every `bytes` field
+ * before decoding, and a write between nodes has a dozen such fields.
  */
 function shareEmptyBytes(folder: string): void {
   const empty = 'new Uint8Array(0)';
@@ -55,7 +55,7 @@ function shareEmptyBytes(folder: string): void {
   for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
     const text = name.endsWith('.ts') ? readFileSync(join(folder, name), 'utf8') : '';
     if (!text.includes(empty)) continue;
-    if (!firstExport.test(text)) throw new Error(`${name}: ts-proto has changed the head of its files`);
+    if (!firstExport.test(text)) throw new Error(`${name}: ts-proto generated an unexpected file header`);
     const shared = text.replaceAll(empty, 'noBytes').replace(firstExport, `const noBytes = ${empty};\n\n$&`);
     writeFileSync(join(folder, name), shared);
   }
@@ -63,12 +63,12 @@ function shareEmptyBytes(folder: string): void {
 
 const scratch = mkdtempSync(join(tmpdir(), 'kindred-generate-'));
 try {
-  // The health service comes with a package: here its proto is for reflection only.
+  // A package provides the health service, so its proto file is used only for reflection.
   buf('generate', '--exclude-path', 'proto/grpc', '--output', scratch);
   const generated = join(scratch, 'src/gen');
   shareEmptyBytes(generated);
 
-  // Only what clients may call: the peer protocol stays out. With comments, so that grpcurl describes in full.
+  // Include only the client API, not the peer protocol. Keep the comments, so that grpcurl can show them.
   const set = join(scratch, 'descriptors.binpb');
   const paths = ['--path', 'proto/kindred/v1', '--path', 'proto/grpc/health/v1'];
   buf('build', ...paths, '--as-file-descriptor-set', '--output', set);

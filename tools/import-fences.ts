@@ -1,21 +1,19 @@
 /**
- * The import directions of `.dependency-cruiser.cjs`, and the proof that they were looked at: dependency-cruiser reads
- * TypeScript 7 through @swc/core, and where it cannot it cruises nothing and reports no violation. So the modules it
- * cruised must be the files on disk.
+ * Enforces the import rules in `.dependency-cruiser.cjs`, and verifies that every file on disk was checked. dependency-cruiser
+ * parses TypeScript 7 through @swc/core. Without it, the tool silently checks nothing and reports no violations.
  */
 import { readdir } from 'node:fs/promises';
 import { join, relative, sep } from 'node:path';
 import { runCommand } from './command.ts';
 import type { Outcome } from './outcome.ts';
 
-/** One import that a rule forbids. For a cycle, `to` is the next file in it. */
+/** A forbidden import. For a cycle, `to` is the next file in the cycle. */
 export interface ImportViolation {
   readonly rule: string;
   readonly from: string;
   readonly to: string;
 }
 
-/** What dependency-cruiser saw below `src` of a folder. */
 export interface CruiseResult {
   readonly files: readonly string[];
   readonly dependencies: number;
@@ -37,7 +35,7 @@ interface CruiseReport {
   };
 }
 
-/** Checks the imports of all files below `src` of `folder`. */
+/** Checks the imports of all files in `folder`/src. */
 export async function checkImports(folder: string): Promise<Outcome> {
   const report = await cruise(folder);
   if (typeof report === 'string') return { kind: 'failed', output: report };
@@ -56,14 +54,14 @@ export async function checkImports(folder: string): Promise<Outcome> {
   return { kind: 'failed', output: lines.join('') };
 }
 
-/** The violations below `src` of `folder`. Throws when dependency-cruiser did not run. */
+/** Runs dependency-cruiser on `folder`/src. Throws if it fails to run. */
 export async function cruiseImports(folder: string): Promise<CruiseResult> {
   const report = await cruise(folder);
   if (typeof report === 'string') throw new Error(report);
   return result(report);
 }
 
-/** Says which files dependency-cruiser did not look at, or undefined if it saw them all and their imports. */
+/** Returns an error message if dependency-cruiser skipped files or found no imports. */
 export function filesNotCruised(
   onDisk: readonly string[],
   seen: Pick<CruiseResult, 'files' | 'dependencies'>,
@@ -72,10 +70,10 @@ export function filesNotCruised(
   const missing = onDisk.filter((file) => !cruised.has(file));
   if (missing.length > 0 || onDisk.length === 0) {
     const list = missing.map((file) => `  ${file}\n`).join('');
-    return `dependency-cruiser saw ${seen.files.length} of ${onDisk.length} files of src; is @swc/core installed? Not seen:\n${list}`;
+    return `dependency-cruiser checked only ${seen.files.length} of ${onDisk.length} files in src; is @swc/core installed? Skipped files:\n${list}`;
   }
   if (seen.dependencies === 0)
-    return 'dependency-cruiser saw files and not one import; is @swc/core installed?\n';
+    return 'dependency-cruiser found files but no imports; is @swc/core installed?\n';
   return undefined;
 }
 
@@ -85,7 +83,7 @@ async function cruise(folder: string): Promise<CruiseReport | string> {
   try {
     return JSON.parse(stdout) as CruiseReport;
   } catch {
-    return `dependency-cruiser gave no report:\n${output}`;
+    return `dependency-cruiser produced no report:\n${output}`;
   }
 }
 

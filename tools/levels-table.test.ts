@@ -1,4 +1,4 @@
-/** The table of levels in docs/concepts/consistency.md says what the code does. */
+/** Checks that the table of consistency levels in docs/concepts/consistency.md matches the code. */
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
@@ -19,13 +19,13 @@ const levels: readonly ConsistencyLevel[] = [
   'each-quorum',
 ];
 
-/** Rows whose first cell names levels: the levels, and the number of the cell in `column`. */
+/** Maps each level in the first column to its row and to the number in `column`. */
 function rowsOf(column: number): Map<string, { readonly count: number; readonly row: string }> {
   const rows = new Map<string, { readonly count: number; readonly row: string }>();
   for (const row of table.match(/^\| `[A-Z_]+`.*\|$/gm) ?? []) {
     const cells = row.split('|').map((cell) => cell.trim());
     const names = [...(cells[1] as string).matchAll(/`([A-Z_]+)`/g)].map((match) => match[1] as string);
-    // "floor(N/2) + 1 = 2": the last number is the one for N = 3.
+    // In "floor(N/2) + 1 = 2", the last number is the value for N = 3.
     const cell = (cells[column] as string).replace(/^.*= /, '');
     const count = Number.parseInt(cell, 10);
     for (const name of names) rows.set(name, { count, row });
@@ -33,7 +33,7 @@ function rowsOf(column: number): Map<string, { readonly count: number; readonly 
   return rows;
 }
 
-test('the table has every level, with the replicas that it needs of three', () => {
+test('the table lists every level and how many of three replicas it requires', () => {
   const rows = rowsOf(2);
   expect([...rows.keys()].sort()).toEqual(levels.map(nameOf).sort());
   for (const level of levels) {
@@ -44,7 +44,7 @@ test('the table has every level, with the replicas that it needs of three', () =
   }
 });
 
-test('the table says how many of three replicas may be down', () => {
+test('the table shows how many of three replicas may be down', () => {
   const rows = rowsOf(5);
   for (const level of levels) {
     if (level === 'any') continue;

@@ -1,17 +1,16 @@
-/** A plot of lines and points as SVG, for documents: readable as text, so that a change of figures is a change of lines. */
+/** Renders line and scatter plots for the docs. The SVG has one element per line, so that it diffs well. */
 
 export interface PlotAxis {
   readonly label: string;
-  /** `log`: by decades. */
   readonly scale: 'linear' | 'log';
   readonly from: number;
   readonly to: number;
-  /** Where a line is drawn and a number stands. */
+  /** The values that get a grid line and a label. */
   readonly ticks: readonly number[];
 }
 
 export interface PlotSeries {
-  /** Stands in the legend; without one the series has no place there. */
+  /** The legend label. An unnamed series is omitted from the legend. */
   readonly name?: string;
   readonly color: string;
   readonly style: 'line' | 'thin' | 'dashed' | 'dots';
@@ -22,11 +21,11 @@ export interface Plot {
   readonly title: string;
   readonly x: PlotAxis;
   readonly y: PlotAxis;
-  /** Drawn one over the other. */
+  /** Later series are drawn on top of earlier ones. */
   readonly series: readonly PlotSeries[];
 }
 
-/** Colours that are told apart, also in grey and by those who see red and green alike. */
+/** Colors that stay distinguishable in grayscale and with red-green color blindness. */
 export const plotColors = ['#00798c', '#d1495b', '#edae49', '#30638e', '#66a182', '#8d5b9a'] as const;
 
 const width = 640;
@@ -34,7 +33,7 @@ const height = 360;
 const margin = { left: 64, right: 20, top: 40, bottom: 50 };
 const legendLineHeight = 16;
 
-/** The plot, 640 by 360, on white. */
+/** Renders a 640 by 360 plot on a white background. */
 export function linePlot({ title, x, y, series }: Plot): string {
   const atX = place(x, margin.left, width - margin.right);
   const atY = place(y, height - margin.bottom, margin.top);
@@ -73,7 +72,7 @@ export function linePlot({ title, x, y, series }: Plot): string {
   ].join('\n');
 }
 
-/** An axis from 0 that holds `values`, with about `count` round ticks. */
+/** Returns an axis that starts at 0 and covers `values`, with about `count` round ticks. */
 export function linearAxis(label: string, values: readonly number[], count = 6): PlotAxis {
   const most = Math.max(1e-9, ...values);
   const power = 10 ** Math.floor(Math.log10(most / count));
@@ -88,7 +87,7 @@ export function linearAxis(label: string, values: readonly number[], count = 6):
   };
 }
 
-/** An axis of whole decades that holds `values`, which are above 0. */
+/** Returns an axis of whole decades that covers `values`, which must be positive. */
 export function logAxis(label: string, values: readonly number[]): PlotAxis {
   const decade = (value: number, round: (value: number) => number): number =>
     round(Number(Math.log10(value).toFixed(9)));

@@ -1,4 +1,4 @@
-/** Relative links in the documentation lead to a file that exists, and to a heading in it. */
+/** Checks that relative links in the documentation point to existing files and headings. */
 
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { dirname, join, normalize } from 'node:path';
@@ -11,7 +11,7 @@ const pages = globSync(
   { cwd: root },
 ).sort();
 
-test('there are pages', () => {
+test('finds pages to check', () => {
   expect(pages).toContain('README.md');
   expect(pages).toContain(join('docs', 'glossary.md'));
 });
@@ -33,7 +33,7 @@ function brokenLinks(page: string): string[] {
     });
 }
 
-/** Anchors as GitHub makes them. */
+/** Returns the anchors that GitHub generates for the page's headings. */
 function headingsOf(page: string): ReadonlySet<string> {
   const text = withoutCode(readFileSync(join(root, page), 'utf8'));
   return new Set(

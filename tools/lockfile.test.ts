@@ -7,7 +7,7 @@ function lock(packages: Record<string, unknown>): string {
   return JSON.stringify({ packages: { '': {}, ...packages } });
 }
 
-test('a lock with every optional package and no address passes', () => {
+test('accepts a lockfile with all optional packages and no registry URLs', () => {
   const text = lock({
     'node_modules/x/node_modules/a': parent,
     'node_modules/@a/linux': { version: '1.0.0' },
@@ -16,15 +16,15 @@ test('a lock with every optional package and no address passes', () => {
   expect(checkLockfile(text)).toEqual({ kind: 'passed', note: '3 packages' });
 });
 
-test('an optional package of another platform that is missing is named', () => {
+test('reports a missing optional package for another platform', () => {
   const text = lock({ 'node_modules/a': parent, 'node_modules/@a/linux': { version: '1.0.0' } });
   expect(checkLockfile(text)).toEqual({
     kind: 'failed',
-    output: 'node_modules/a may need @a/darwin, which is not in the lock\n',
+    output: 'node_modules/a may need @a/darwin, which is not in the lockfile\n',
   });
 });
 
-test('an optional package nested below another package does not count', () => {
+test('ignores an optional package nested under another package', () => {
   const text = lock({
     'node_modules/a': { optionalDependencies: { b: '1.0.0' } },
     'node_modules/c/node_modules/b': { version: '1.0.0' },
@@ -32,7 +32,7 @@ test('an optional package nested below another package does not count', () => {
   expect(checkLockfile(text).kind).toBe('failed');
 });
 
-test('the address of a registry is refused', () => {
+test('rejects a registry URL', () => {
   const text = lock({
     'node_modules/a': { version: '1.0.0', resolved: 'https://registry.example/a-1.0.0.tgz' },
   });

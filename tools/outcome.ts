@@ -1,4 +1,4 @@
-/** What a step of the checks found. `note` is for what a green line should not hide, `output` is shown on failure. */
+/** The result of a check step. `note` is printed on success, and `output` on failure. */
 export type Outcome =
   | { readonly kind: 'passed'; readonly note?: string }
   | { readonly kind: 'failed'; readonly output: string };

@@ -1,8 +1,9 @@
 /**
- * Compiles the sources into `dist` when npm makes a package of this folder. npm calls it as "prepack" for `npm pack`, and as "prepare"
- * when somebody installs Kindred from its git address. A checkout runs from its sources, so `npm ci` there builds nothing.
- * `npx kindred` calls it as "prepare", too. Before `npm ci` has ended it must not fail, or npm keeps a broken copy that no later call repairs:
- * so package.json calls this file only once there is the file that npm writes last.
+ * Compiles the sources into `dist` when npm packages this folder. npm runs this file as "prepack" for `npm pack`, and as "prepare"
+ * for an install from git. A checkout runs from source, so `npm ci` builds nothing there.
+ *
+ * `npx kindred` also runs "prepare". If that fails before `npm ci` has finished, npm permanently caches a broken copy. So
+ * package.json runs this file only after the last file that npm writes exists.
  */
 
 import { readFile, rm } from 'node:fs/promises';
@@ -11,14 +12,14 @@ import { fileURLToPath } from 'node:url';
 
 const root = join(import.meta.dirname, '..');
 
-/** Dependencies stay packages of their own. This one is 19 files, which every command would open for a reader and a writer. */
+/** The only bundled dependency. Otherwise every command would load its 19 files just for a reader and a writer. */
 const bundledPackage = '@bufbuild/protobuf/wire';
 
-/** Bundles the sources into a few files: for a short command, loading hundreds is most of the work. */
+/** Bundles the sources into a few files, because loading hundreds of files dominates a short command's run time. */
 async function compile(): Promise<void> {
   const folder = join(root, 'dist');
   await rm(folder, { recursive: true, force: true });
-  // Loaded only here, because an installation without development dependencies runs this file, too.
+  // Import lazily, because installs without dev dependencies also run this file.
   const { build } = await import('rolldown');
   const bundledSource = await readFile(fileURLToPath(import.meta.resolve(bundledPackage)), 'utf8');
   const [licence = ''] = /^(?:\/\/.*\n)+/.exec(bundledSource) ?? [];
@@ -30,7 +31,7 @@ async function compile(): Promise<void> {
     output: {
       dir: folder,
       format: 'esm',
-      // Each group takes its static imports along. Without groups, every combination of shared modules becomes a file.
+      // Each group includes its static imports. Without groups, every combination of shared modules gets its own file.
       codeSplitting: {
         groups: [
           { name: 'program', test: /src\/cli\/program\.ts$/, priority: 3 },

@@ -1,4 +1,4 @@
-/** Checks of `proto/` that need more than one command: compatibility with what was committed, and generated code. */
+/** Checks `proto/` for backward compatibility and for stale generated code. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { runCommand } from './command.ts';
 import type { Outcome } from './outcome.ts';
 import { untaggedReleases } from './releases.ts';
 
-/** The code in `src/gen` is what `npm run generate` makes of `proto/` now. */
+/** Checks that `src/gen` matches the current output of `npm run generate`. */
 export function checkGeneratedCode(): Promise<Outcome> {
   return inTemporaryFolder(async (folder) => {
     const made = await runCommand('node', ['tools/generate.ts', folder]);
@@ -15,14 +15,12 @@ export function checkGeneratedCode(): Promise<Outcome> {
     if (compared.exitCode === 0) return { kind: 'passed' };
     return {
       kind: 'failed',
-      output: `src/gen is not what proto/ says: npm run generate\n${compared.output}`,
+      output: `src/gen is out of date: run npm run generate\n${compared.output}`,
     };
   });
 }
 
-/**
- * `proto/` breaks no client of a release, nor of the last commit on main.
- */
+/** Checks that `proto/` is compatible with every release and with the last commit on main. */
 export async function checkProtoCompatibility(): Promise<Outcome> {
   const bases = await comparedCommits();
   const compared: string[] = [];
@@ -36,7 +34,7 @@ export async function checkProtoCompatibility(): Promise<Outcome> {
   return { kind: 'passed', note: `compared with ${compared.join(' and ')}` };
 }
 
-/** Releases and main, as far as they exist in this clone and have a `proto/`. */
+/** Returns the release and main commits that exist in this clone and contain `proto/`. */
 async function comparedCommits(): Promise<string[]> {
   const candidates: string[] = [...untaggedReleases];
   const release = await runCommand('git', ['describe', '--tags', '--abbrev=0', '--match', 'v[0-9]*']);
@@ -55,7 +53,7 @@ async function comparedCommits(): Promise<string[]> {
   return found;
 }
 
-/** Compares through an archive, not through buf's own git input: that does not read work trees and shallow clones. */
+/** Compares against an archive, because buf's git input doesn't support worktrees or shallow clones. */
 function checkAgainst(commit: string): Promise<Outcome> {
   return inTemporaryFolder(async (folder) => {
     const archive = join(folder, 'proto.tar');

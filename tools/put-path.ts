@@ -1,9 +1,9 @@
 /**
- * Which hand-written files a put passes through, from its client to three disks and back: `node tools/put-path.ts`.
+ * Lists the hand-written files on the path of a put, from the client to three disks and back. Run `node tools/put-path.ts`.
  *
- * Three nodes run in this process on real sockets and disks. Whenever a put is handed on (to a disk, to another node, to the
- * client), a debugger stops the process and notes the files on the call stack, the asynchronous part included. Files that only
- * answer a question on the way, such as where a key belongs, are not on the stack any more and do not count.
+ * Three nodes run in this process with real sockets and disks. Whenever a put is passed to a disk, another node or the client, a
+ * debugger records the files on the call stack, including async frames. Helpers that have already returned, such as key placement,
+ * are not counted.
  */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -18,13 +18,13 @@ import { Node } from '../src/node/node.ts';
 import { root } from './command.ts';
 import { freePorts } from './free-ports.ts';
 
-/** Where a put is handed on: a file, and the beginning of the statement. */
+/** The breakpoints, each given as a file and the start of a statement. */
 const handovers = [
   ['src/storage/engines/lsm/lsm.ts', 'await batch.write('],
   ['src/peer-link/frame-stream.ts', 'this.#stream.write('],
   ['src/http2/output.ts', 'this.#socket.write('],
 ] as const;
-/** Their frames pass the same places, whatever clients do. */
+/** Background traffic from these folders hits the same breakpoints, independently of any put. */
 const notOfPuts = /^src\/(membership|gen)\//;
 const asyncFramesMax = 64;
 const puts = 5;
@@ -86,10 +86,10 @@ function message(worker: Worker): Promise<unknown> {
   });
 }
 
-/** In a thread of its own, because the main thread stands still at each breakpoint. */
+/** Runs in a worker thread, because the main thread pauses at each breakpoint. */
 async function watch(isPutting: Int32Array): Promise<void> {
   const session = new inspector.Session();
-  // Waiting for the debugger alone does not keep a thread alive.
+  // Waiting for debugger events doesn't keep a thread alive.
   setInterval(() => undefined, 1_000);
   session.connectToMainThread();
   const files = new Set<string>();

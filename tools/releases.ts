@@ -1,4 +1,4 @@
-/** Earlier releases, from the history of this repository: what later ones must go on talking to. */
+/** Checks out earlier releases from git history for compatibility tests. */
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,7 +10,6 @@ export const releaseCommits = {
   '0.2.0': '4abf4625f397712aa2e8f95f8bcbdf7fc3f50b26',
 } as const;
 
-/** The version number of an earlier release. */
 export type Release = keyof typeof releaseCommits;
 
 /** The versions of all earlier releases, oldest first. */
@@ -20,8 +19,8 @@ export const releases: readonly Release[] = Object.keys(releaseCommits) as Relea
 export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 
 /**
- * A folder with the sources of a release, made once and kept in `.releases`: inside this checkout, so that they find its installed
- * packages. Rejects where the history does not have the commit, as in a shallow clone.
+ * Returns a folder with a release's sources. The folder is cached in `.releases` inside this checkout, so that it can use the
+ * installed packages. Rejects if the commit is missing, as in a shallow clone.
  */
 export async function checkoutOfRelease(commit: string): Promise<string> {
   const kept = join(root, '.releases', commit.slice(0, 12));
@@ -42,7 +41,7 @@ export async function checkoutOfRelease(commit: string): Promise<string> {
     ]);
     await succeed('tar', ['-xf', archive, '-C', made]);
     await rm(archive);
-    // Another process may have been faster.
+    // Another process may have created the folder first.
     await rename(made, kept).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOTEMPTY' && error.code !== 'EEXIST') throw error;
     });
@@ -54,5 +53,5 @@ export async function checkoutOfRelease(commit: string): Promise<string> {
 
 async function succeed(command: string, args: readonly string[]): Promise<void> {
   const { exitCode, output } = await runCommand(command, args);
-  if (exitCode !== 0) throw new Error(`${command} ${args.join(' ')} ended with ${exitCode}: ${output}`);
+  if (exitCode !== 0) throw new Error(`${command} ${args.join(' ')} exited with ${exitCode}: ${output}`);
 }

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { Admission } from './admission.ts';
 
-test('requests and answers share the bytes, and one alone always has room', () => {
+test('requests and responses share the byte budget, and a lone one always fits', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
   expect(admission.enter(500)).toBe(true);
   expect(admission.enter(1)).toBe(false);
@@ -18,7 +18,7 @@ test('requests and answers share the bytes, and one alone always has room', () =
   expect([admission.requests, admission.bytes, admission.tight]).toEqual([1, 40, false]);
 });
 
-test('room is given to those who wait in turn, and nobody is woken for nothing', () => {
+test('resumes waiters in order, and only when there is capacity', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 2, bytesInFlightMax: 1000 });
   admission.enter(1);
   admission.enter(1);
@@ -37,7 +37,7 @@ test('room is given to those who wait in turn, and nobody is woken for nothing',
   expect(woken).toBe(100);
 });
 
-test('those who wait for more than there is are asked again when all has left', () => {
+test('retries an oversized waiter once all requests have finished', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
   admission.hold(50);
   admission.enter(50);
@@ -53,7 +53,7 @@ test('those who wait for more than there is are asked again when all has left', 
   expect(entered).toBe(true);
 });
 
-test('what an answer will weigh is the mean of the last ones', () => {
+test('estimates the response size from the mean of recent responses', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
   expect(admission.expectedResponseBytes).toBe(0);
   for (let i = 0; i < 200; i++) admission.answered(1000);
@@ -62,7 +62,7 @@ test('what an answer will weigh is the mean of the last ones', () => {
   expect(admission.expectedResponseBytes).toBeCloseTo(2000, 0);
 });
 
-test('the rare refusal spares the one that is alone, or nobody would wake those who wait', () => {
+test('fault injection never rejects a lone request, which would strand the waiters', () => {
   const env = new FakeEnv();
   const admission = new Admission({ env }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
   env.rarePaths.add('admission-refuses');
@@ -75,7 +75,7 @@ test('the rare refusal spares the one that is alone, or nobody would wake those 
   expect(entered).toBe(true);
 });
 
-test('what is reserved for answers of odd sizes leaves nothing behind', () => {
+test('fractional size estimates leave no bytes reserved', () => {
   const admission = new Admission(
     { env: new FakeEnv() },
     { requestsInFlightMax: 10, bytesInFlightMax: 1000 },

@@ -1,7 +1,7 @@
 /**
- * Decides how much work a node accepts at once. It counts requests and bytes: those of requests, and those of answers until their
- * clients have taken them. Beyond the limit, unary calls are refused with a time to come back, and pipelines are not read any
- * further. Work that waits needs memory and is answered too late (CASSANDRA-19534, CASSANDRA-15013).
+ * Admission control. Counts in-flight requests and their bytes, including responses that clients have not read yet. Above the
+ * limit, unary calls are rejected with a retry delay and pipelines are paused. Queuing the work would use memory and produce
+ * responses too late (CASSANDRA-19534, CASSANDRA-15013).
  */
 
 import { UploadBudget } from '../core/admission/upload-window.ts';
@@ -13,20 +13,19 @@ export interface AdmissionOptions {
   readonly bytesInFlightMax: number;
 }
 
-/** In addition, clients may send this part of `bytesInFlightMax` ahead of being read. */
+/** The fraction of `bytesInFlightMax` that clients may additionally send before the node reads it. */
 const uploadShare = 1 / 4;
-/** The expected size of the next answer is the mean of this many. */
+/** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
 
-/** Counts what is being worked on, and what waits to be taken. */
 export class Admission {
-  /** What distant clients may send before it is read. */
+  /** The budget for data that high-latency clients send before the node reads it. */
   readonly uploads: UploadBudget;
   readonly #env: Env;
   readonly #options: AdmissionOptions;
   #requests = 0;
   #bytes = 0;
-  /** The part of `#bytes` that belongs to answers not yet taken by clients. */
+  /** The portion of `#bytes` held by unread responses. */
   #responseBytes = 0;
   #expectedResponseBytes = 0;
   #full: () => void = () => {};
@@ -47,14 +46,12 @@ export class Admission {
     return this.#bytes;
   }
 
-  /**
-   * Accepts one request, or returns false. A single request is always accepted. Each true is followed by one `leave` with the
-   * same bytes.
-   */
+  /** Admits a request or returns false. A lone request is always admitted. Pair each success with one `leave` of the same size. */
   enter(bytes: number): boolean {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     const tooMuch = this.#bytes > 0 && this.#bytes + bytes > bytesInFlightMax;
-    // Refusing is safe here, because nothing has begun. But one request must remain, because its end wakes the waiting pipelines.
+    // Injecting a rejection is safe because no work has started. One request must be in flight, since its completion wakes the
+    // pipelines.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
     if (tooMuch || rarely || this.#requests >= requestsInFlightMax) {
       this.#full();
@@ -66,7 +63,7 @@ export class Admission {
   }
 
   leave(bytes: number): void {
-    assert(this.#requests > 0, 'a request leaves once');
+    assert(this.#requests > 0, 'leave must be called once per admitted request');
     this.#requests--;
     this.#bytes -= bytes;
     this.#wake();
@@ -78,75 +75,74 @@ export class Admission {
   }
 
   /**
-   * The probable size of the next read's answer: the mean of the last ones. A read is admitted with these bytes besides its own, because
-   * nothing can stop its answer later.
+   * The moving average of recent read response sizes. A read reserves this many extra bytes on admission, because its response
+   * can't be stopped later.
    */
   get expectedResponseBytes(): number {
-    // A whole number, because adding and subtracting fractions leaves a rest, and the node would never count as idle again.
+    // Round up, or floating-point error would accumulate and the node would never count as idle again.
     return Math.ceil(this.#expectedResponseBytes);
   }
 
-  /** Remembers the size of the answer to a read. */
+  /** Records the size of a read response. */
   answered(bytes: number): void {
     this.#expectedResponseBytes += (bytes - this.#expectedResponseBytes) / responsesRemembered;
   }
 
-  /** Whether an answer of this size may wait for its client. A single answer always may. */
+  /** Returns true if a response of this size can be buffered. A lone response always can. */
   hasRoomFor(bytes: number): boolean {
     return this.#responseBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
   }
 
-  /** Counts a new answer. Every `hold` is followed by one `release` with the same bytes. */
+  /** Counts a buffered response. Pair each call with one `release` of the same size. */
   hold(bytes: number): void {
     this.#bytes += bytes;
     this.#responseBytes += bytes;
   }
 
-  /** The client has taken the answer, or is gone. */
+  /** Releases a response after the client has read it or disconnected. */
   release(bytes: number): void {
-    assert(this.#responseBytes >= bytes, 'an answer is released once');
+    assert(this.#responseBytes >= bytes, 'release must be called once per held response');
     this.#bytes -= bytes;
     this.#responseBytes -= bytes;
     this.#wake();
   }
 
-  /** True when more than half of the bytes are in use. */
+  /** True if more than half of the byte budget is in use. */
   get tight(): boolean {
     return this.#bytes * 2 > this.#options.bytesInFlightMax;
   }
 
-  /** Calls back each time something is refused because the node is full. There is only one listener. */
+  /** Sets the single listener that is called whenever the node rejects work because it is full. */
   onFull(full: () => void): void {
     this.#full = full;
   }
 
-  /** Something was refused because there was no room for its answer. */
   reportFull(): void {
     this.#full();
   }
 
-  /** Calls back once when there may be room again. Each pipeline waits with one callback at most. */
+  /** Calls `resume` once when capacity may be available. Each pipeline registers at most one callback at a time. */
   onRoom(resume: () => void): void {
     this.#waiting.push(resume);
   }
 
-  /** Wakes the pipelines that wait, in their order, until there is no room again. */
+  /** Resumes waiting pipelines in FIFO order until the node is full again. */
   #wake(): void {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
-    // A pipeline that finds no room joins the end of the queue again, so one round is enough.
+    // A pipeline that still doesn't fit rejoins the end of the queue, so one pass is enough.
     for (let left = this.#waiting.length; left > 0; left--) {
       if (this.#requests >= requestsInFlightMax || this.#bytes >= bytesInFlightMax) return;
       const before = this.#waiting.length;
       const resume = this.#waiting.shift();
-      // A pipeline that resumes may end others, which calls this method again.
+      // A resumed pipeline may end other pipelines, which reenters this method.
       if (resume === undefined) return;
       resume();
-      // The pipeline needs more room than there is, so the ones behind it wait too.
+      // The pipeline didn't fit, so the pipelines behind it keep waiting too.
       if (this.#waiting.length >= before) return;
     }
   }
 
-  /** Calls back once no request is left, which may be at once. */
+  /** Calls `done` as soon as no requests are in flight, possibly synchronously. */
   onIdle(done: () => void): void {
     if (this.#requests === 0) done();
     else this.#idle.push(done);

@@ -1,13 +1,13 @@
 /**
- * Limits the length of error messages. A message travels twice in the trailers, and most gRPC clients reject more than 8 KiB of
- * trailers. The caller would see a broken connection and an unknown outcome instead of the error.
+ * Limits the length of error messages. A message appears twice in the trailers, and most gRPC clients reject trailers over 8 KiB.
+ * The caller would then see a broken connection and an unknown outcome instead of the error.
  */
 
 /** The limit applies after percent-encoding, which turns one character into as many as 12. */
 const encodedLengthMax = 2_400;
 const omission = ' [...] ';
 
-/** Shortens a long message in the middle, because the beginning names the problem and the end says what to do. */
+/** Truncates a long message in the middle, because the start names the problem and the end gives the advice. */
 export function boundedMessage(text: string): string {
   // A lone surrogate in the text would turn the whole status into UNKNOWN.
   const message = text.toWellFormed();
@@ -18,7 +18,7 @@ export function boundedMessage(text: string): string {
   return `${head.join('')}${omission}${tail.join('')}`;
 }
 
-/** The leading characters that take at most `lengthMax` after percent-encoding. */
+/** Returns the leading characters that fit in `lengthMax` after percent-encoding. */
 function fitting(characters: readonly string[], lengthMax: number): string[] {
   let length = 0;
   return characters.filter((character) => {

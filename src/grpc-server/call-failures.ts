@@ -1,4 +1,4 @@
-/** Turns the error that ended a call into the gRPC status for its client, and counts refusals. */
+/** Converts the error that ended a call to a gRPC status, and counts rejections. */
 
 import type { StatusObject } from '@grpc/grpc-js';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
@@ -19,18 +19,14 @@ import {
 export interface CallFailuresDependencies {
   readonly env: Env;
   readonly admission: Admission;
-  /** Logs a defect and returns the id that the client is told. */
   readonly reportIncident: ReportIncident;
-  /** Counts a call that was refused before its handler saw it. */
+  /** Counts a call that was rejected before it reached its handler. */
   readonly refused: (method: string, code: number, reason: ErrorReason) => void;
 }
 
-/**
- * How long a refused client should wait. The actual time varies from two thirds to four thirds of this, so that clients do not
- * all come back at once.
- */
+/** The mean retry delay. The actual delay is jittered by up to a third, so that rejected clients don't all retry at once. */
 const retryAfterMs = 75;
-/** Calls that have waited too long get one of this many retry times. */
+/** The number of distinct retry delays for calls that time out in the queue. */
 const lateSteps = 16;
 
 interface LateRejection {
@@ -41,7 +37,7 @@ interface LateRejection {
 export class CallFailures {
   readonly #dependencies: CallFailuresDependencies;
   readonly #queueMsMax: number;
-  /** Refusals for calls that have waited too long, by retry time. */
+  /** Cached rejections for calls that time out in the queue, indexed by retry delay. */
   readonly #late: ReadonlyMap<Attempt, LateRejection[]> = new Map<Attempt, LateRejection[]>([
     [readAttempt, []],
     [writeAttempt, []],
@@ -54,8 +50,8 @@ export class CallFailures {
   }
 
   /**
-   * The status of a call that is refused. `request` is the message of a call that sends only one. `endsOthers`: operations on the
-   * same stream go on, but nobody will get their results.
+   * Returns the status of a rejected call. `request` is set if the call has a single request message. `endsOthers` means that other
+   * operations on the stream keep running, but their results won't be delivered.
    */
   refuse(
     method: Method,
@@ -70,7 +66,7 @@ export class CallFailures {
     return grpcStatusOf(item, request === undefined || isRepeatable(attempt));
   }
 
-  /** The status of a call whose request is not read. `method`: `undefined` if the server has no method at this path. */
+  /** Returns the status of a call whose request can't be read. `method` is undefined for an unknown path. */
   rejectUnread(
     method: Method | undefined,
     { isRetry, followsOthers, code, details }: UnreadRequest,
@@ -81,10 +77,7 @@ export class CallFailures {
     return grpcStatusOf(item);
   }
 
-  /**
-   * The status of a call on a connection that may not call anything. `method`: `undefined` if the server has no method at this
-   * path.
-   */
+  /** Returns the status of a call on an unauthenticated connection. `method` is undefined for an unknown path. */
   rejectCaller(method: Method | undefined, problem: string, isRetry: boolean): StatusObject {
     const attempt = method?.writes === false ? readAttempt : writeAttempt;
     const item = itemStatusOf({ kind: 'unauthenticated', problem }, { ...attempt, isRetry });
@@ -92,7 +85,7 @@ export class CallFailures {
     return grpcStatusOf(item);
   }
 
-  /** The status of a call whose handler has thrown this. */
+  /** Returns the status of a call whose handler threw `error`. */
   failed(method: Method, error: unknown, call: IncomingCall, request?: Buffer): StatusObject {
     const attempt = attemptOf(method, call, request);
     const item = itemStatusOfError(error, attempt, this.#dependencies.reportIncident);
@@ -100,8 +93,9 @@ export class CallFailures {
   }
 
   /**
-   * The status of a call that has waited too long. An overloaded node sends many more of these than answers, and their cost
-   * reduces the answers. So refusals with the same retry time share one object, which is encoded once (`UnaryCall.fail`).
+   * Returns the status of a call that timed out in the queue. An overloaded node sends far more rejections than responses, so their
+   * cost reduces its throughput. Rejections with the same retry delay therefore share one object, which is encoded once
+   * (`UnaryCall.fail`).
    */
   rejectLate(method: Method, call: IncomingCall, request: Buffer): StatusObject {
     const attempt = attemptOf(method, call, request);
@@ -113,7 +107,7 @@ export class CallFailures {
         {
           kind: 'overloaded',
           retryAfterMs: retryAfterOf((step + 0.5) / lateSteps),
-          problem: `more requests come than this node does: this one has waited for more than ${grouped(this.#queueMsMax)} ms; nothing was done`,
+          problem: `the node is overloaded: the request was queued for more than ${grouped(this.#queueMsMax)} ms and was not executed`,
         },
         attempt,
       );
@@ -124,16 +118,15 @@ export class CallFailures {
     return late.status;
   }
 
-  /** The node has as much work as it takes. */
+  /** Notifies admission control that the node is full, and returns the matching failure. */
   full(): Failure {
     const { admission } = this.#dependencies;
     admission.reportFull();
     return this.overloaded(
-      `the node works on ${grouped(admission.requests)} requests, holds ${grouped(admission.bytes)} bytes of requests and answers, and takes no more; nothing was done`,
+      `the node is overloaded, with ${grouped(admission.requests)} requests and ${grouped(admission.bytes)} bytes in flight; the request was rejected`,
     );
   }
 
-  /** A refusal with a retry time. */
   overloaded(problem: string): Failure {
     return {
       kind: 'overloaded',
@@ -147,7 +140,7 @@ export class CallFailures {
   }
 }
 
-/** The retry time in milliseconds. `chance` from 0 to 1 spreads calls that were refused together. */
+/** Returns the retry delay in milliseconds, jittered by a random value from 0 to 1. */
 function retryAfterOf(chance: number): number {
   return Math.ceil(retryAfterMs * (2 / 3 + (chance * 2) / 3));
 }
@@ -158,19 +151,19 @@ function attemptOf(method: Method, call: IncomingCall, request: Buffer | undefin
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;
 }
 
-/** A write without a request id is not begun again if a gRPC library repeats it. */
+/** The server rejects a write that a gRPC library retries without a request ID. */
 function isRepeatable({ kind, hasRequestId }: Attempt): boolean {
   return kind === 'read' || hasRequestId;
 }
 
-/** Whether every write of the message has a request id. False if that is not known. */
+/** Returns true only if every write in the message is known to have a request ID. */
 function hasRequestId(method: Method, request: Buffer | undefined): boolean {
   if (request === undefined) return false;
   try {
     const { options } = method.requestType.decode(request) as { readonly options?: Partial<WriteOptions> };
     return (options?.requestId?.length ?? 0) > 0;
   } catch {
-    return false; // no message at all, which the client is told
+    return false; // The message is malformed, which is reported separately.
   }
 }
 

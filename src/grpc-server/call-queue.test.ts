@@ -1,4 +1,4 @@
-/** When calls begin, with time in the test's hands. What goes over sockets is in `server.test.ts`. */
+/** Tests call scheduling with a fake clock. For tests over sockets, see `server.test.ts`. */
 
 import type { StatusObject } from '@grpc/grpc-js';
 import { beforeEach, expect, test } from 'vitest';
@@ -24,7 +24,7 @@ const method: Method = {
 };
 
 let env: FakeEnv;
-/** What waits for the end of the tick: one tick at a time, unlike those of FakeEnv, which take no time. */
+/** End-of-tick callbacks. The test runs them one tick at a time, because FakeEnv's ticks take no time. */
 let ends: (() => void)[];
 let begun: string[];
 let take: TakeUnaryCall;
@@ -50,7 +50,7 @@ beforeEach(() => {
   take = unaryHandler(parts, method, handler);
 });
 
-/** A call, and the code that it ends with. */
+/** Starts a call, and records its status code. */
 function call(
   name: string,
   connection: object,
@@ -80,7 +80,7 @@ function call(
   return ended;
 }
 
-/** One tick of the loop, which takes so long. */
+/** Runs one event-loop iteration that takes `ms`. */
 function tick(ms: number): void {
   const due = ends;
   ends = [];
@@ -88,7 +88,7 @@ function tick(ms: number): void {
   env.stall(ms);
 }
 
-test('the connections take turns: one that asks for much does not keep another waiting', () => {
+test('a busy connection does not starve another connection', () => {
   const greedy = {};
   for (let i = 0; i < 100; i++) call(`greedy ${i}`, greedy);
   call('modest', {});
@@ -96,9 +96,9 @@ test('the connections take turns: one that asks for much does not keep another w
   expect(begun.slice(0, 3)).toEqual(['greedy 0', 'modest', 'greedy 1']);
 });
 
-test('a standing queue turns down what has waited too long; a burst it works off', () => {
+test('a standing queue rejects late calls, but a burst is served', () => {
   const connection = {};
-  // 32 begin in a tick of 10 ms, and 60 come.
+  // In each 10 ms tick, 32 calls start and 60 arrive.
   const calls: { code?: number }[] = [];
   for (let i = 0; i < 100; i++) {
     for (let k = 0; k < 60; k++) calls.push(call(`${i}.${k}`, connection));
@@ -107,19 +107,19 @@ test('a standing queue turns down what has waited too long; a burst it works off
   for (let i = 0; i < 100; i++) tick(10);
   const rejected = calls.flatMap(({ code }, index) => (code === 8 ? [index] : []));
   expect(rejected.length).toBeGreaterThan(1_000);
-  // Nothing within the first 100 ms is.
+  // No call is rejected in the first 100 ms.
   expect(Math.min(...rejected)).toBeGreaterThan(60 * 5);
   expect(begun.length + rejected.length).toBe(calls.length);
-  // It goes on doing as much as it can.
+  // Throughput stays at capacity.
   expect(begun.length).toBeGreaterThan(32 * 100);
-  // And once it has worked it off, it is as before.
+  // After the backlog clears, new calls are served normally.
   const later = call('later', connection);
   tick(10);
   expect(begun.at(-1)).toBe('later');
   expect(later.code).not.toBe(8);
 });
 
-test('a node that stood still takes nothing that waited meanwhile for overload', () => {
+test('calls queued during a process pause do not count as overload', () => {
   const alone = call('alone', {});
   env.stall(300);
   tick(0);
@@ -130,18 +130,18 @@ test('a node that stood still takes nothing that waited meanwhile for overload',
   expect(begun).toHaveLength(101);
 });
 
-test('a node that stands still while it works off a burst takes no overload from that', () => {
+test('a process pause during a burst does not count as overload', () => {
   const calls = Array.from({ length: 200 }, (_, i) => call(`of many ${i}`, {}));
-  // The first calls begin, and then all threads of the process stop for a while.
+  // The first calls start, and then the whole process pauses.
   tick(300);
   for (let i = 0; i < 10; i++) tick(2);
   expect(calls.filter(({ code }) => code === 8)).toEqual([]);
   expect(begun).toHaveLength(200);
 });
 
-test('a node that has time to spare refuses nothing after a pause, however long it takes to catch up', () => {
+test('a node with spare capacity rejects nothing while catching up after a pause', () => {
   const connection = {};
-  // What came during the pause is read at once. Then 16 come in each tick of 10 ms, and 32 begin.
+  // The calls from the pause arrive together. After that, 16 calls arrive and 32 start in each 10 ms tick.
   const calls = Array.from({ length: 1_000 }, (_, i) => call(`pause ${i}`, connection));
   for (let i = 0; i < 100; i++) {
     tick(10);
@@ -152,9 +152,9 @@ test('a node that has time to spare refuses nothing after a pause, however long 
   expect(begun).toHaveLength(calls.length);
 });
 
-test('however many more come than are done, as many are done as before', () => {
+test('throughput holds up under heavy overload', () => {
   const connection = {};
-  // 32 begin in a tick of 10 ms, and ten times as many come.
+  // In each 10 ms tick, 32 calls start and ten times as many arrive.
   for (let i = 0; i < 200; i++) {
     for (let k = 0; k < 320; k++) call(`${i}.${k}`, connection);
     tick(10);
@@ -162,7 +162,7 @@ test('however many more come than are done, as many are done as before', () => {
   expect(begun.length).toBeGreaterThan(0.98 * 200 * 32);
 });
 
-test('refusals that say the same are one status, with one of a few times to come back', () => {
+test('identical rejections share a status object and use a small set of retry delays', () => {
   const connection = {};
   const statuses = new Map<StatusObject, number>();
   for (let i = 0; i < 50; i++) {
@@ -183,7 +183,7 @@ test('refusals that say the same are one status, with one of a few times to come
   expect(Math.max(...pushbacks)).toBeLessThanOrEqual(100);
 });
 
-test('a call whose deadline has passed while it waited is not begun', () => {
+test('does not start a call whose deadline passed in the queue', () => {
   const connection = {};
   for (let i = 0; i < 40; i++) call(`before ${i}`, connection);
   const late = call('late', connection, 5);
@@ -193,7 +193,7 @@ test('a call whose deadline has passed while it waited is not begun', () => {
   expect(late.code).toBe(4);
 });
 
-test('the time that a call has waited is not taken off its deadline twice', () => {
+test('does not subtract the queuing time from the deadline twice', () => {
   const connection = {};
   for (let i = 0; i < 40; i++) call(`before ${i}`, connection);
   const late = call('late', connection, 150);

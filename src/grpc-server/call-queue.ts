@@ -1,7 +1,7 @@
 /**
- * Calls wait here for their turn. The connections share the node fairly, and the calls of each connection are served in order.
+ * Queues incoming calls. Connections share the node fairly, and each connection's calls start in order.
  *
- * No call begins in the tick in which it arrived, so HEADERS and RST_STREAM sent together (CVE-2023-44487) cost no work.
+ * A call never starts as soon as it is read, so HEADERS and RST_STREAM sent together (CVE-2023-44487) cause no work.
  */
 
 import { ControlledDelay } from '../core/admission/controlled-delay.ts';
@@ -10,31 +10,29 @@ import type { Env } from '../env/env.ts';
 import type { Admission } from './admission.ts';
 
 export interface CallQueueOptions {
-  /** A call that has waited longer than this is refused while calls arrive faster than they are served. In milliseconds. */
+  /** The maximum queuing time in milliseconds. It is enforced only while calls arrive faster than they are served. */
   readonly queueMsMax: number;
 }
 
-/** A call that begins at the end of the tick in which it arrived, or later if many calls wait. */
 export interface QueuedCall {
-  /** Whose call it is. */
   readonly connection: object;
   /** Monotonic milliseconds. */
   readonly arrivedMs: number;
   begin(): void;
-  /** Refuses the call because it has waited too long. Calls without this method are always served. */
+  /** Rejects a call that was queued for too long. Calls without this method are always served. */
   rejectLate?(): void;
 }
 
-/** The calls that begin in one tick. Their reads are done by its end, so the limits are checked once for this many calls. */
+/** The maximum number of calls started per tick. Their reads finish within the tick, so the limits are checked once per batch. */
 const callsPerTick = 32;
 /**
- * The calls that are refused in one tick: all that have waited too long or almost. As many must go in a tick as arrive in one.
- * With a smaller number, ticks would be spent on refusals alone, and nothing would be served any more.
+ * The maximum number of late or nearly late calls rejected per tick. The queue must shed calls as fast as they arrive. With a lower
+ * limit, every tick would go to rejections and no call would be served.
  */
 const rejectionsPerTick = 1_024;
-/** If the queue was empty within this time, it is not overloaded. There was a burst, or a garbage collection. */
+/** A queue that was empty this recently is absorbing a burst or a GC pause, and is not overloaded. */
 const burstMs = 100;
-/** Fewer calls begin if their answers would be larger than this together, but never fewer than `callsPerTickMin`. */
+/** Limits the expected total response size of the calls started in one tick. At least `callsPerTickMin` calls start. */
 const bytesPerTick = 32 * 1024 * 1024;
 const callsPerTickMin = 4;
 
@@ -42,7 +40,7 @@ export class CallQueue {
   readonly #env: Env;
   readonly #admission: Pick<Admission, 'expectedResponseBytes'>;
   readonly #delay: ControlledDelay;
-  /** Calls of services that must always answer. They come first and are never refused. */
+  /** Calls to always-on services. They start first and are never rejected. */
   #urgent: QueuedCall[] = [];
   readonly #waiting = new FairQueue<QueuedCall>();
   #isScheduled = false;
@@ -56,7 +54,7 @@ export class CallQueue {
     this.#delay = new ControlledDelay({ standingMsMax: queueMsMax, burstMs: Math.max(burstMs, queueMsMax) });
   }
 
-  /** Begins the call at the end of this tick, or later if others wait. An urgent call does not wait for others. */
+  /** Starts the call at the end of this tick, or later if there is a backlog. An urgent call skips the backlog. */
   add(call: QueuedCall, isUrgent: boolean): void {
     if (isUrgent) this.#urgent.push(call);
     else this.#waiting.push(call.connection, call);
@@ -82,7 +80,7 @@ export class CallQueue {
     const callsMax = Math.min(callsPerTick, Math.max(callsPerTickMin, fitting));
     let rejected = 0;
     for (let begun = 0; begun < callsMax && rejected < rejectionsPerTick; ) {
-      // Everything that waits fits into this tick, so this is no overload.
+      // If the whole backlog fits in this tick, the node is not overloaded.
       const isAlmostEmpty = begun + this.#waiting.size <= callsMax;
       const call = this.#waiting.take();
       if (call === undefined) break;

@@ -1,4 +1,4 @@
-/** Decides which calls may begin, when calls are given up, and which streams end when the node drains. */
+/** Decides whether a call may start and when it times out, and ends long-lived streams when the node drains. */
 
 import type { CallerRights } from '../core/access/caller-rights.ts';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
@@ -8,18 +8,17 @@ import type { IncomingCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
 
 export interface CallRulesOptions extends DeadlineOptions {
-  /** Request headers of one call, in bytes. */
   readonly headerBytesMax: number;
 }
 
-/** A stream that goes on until its client ends it, the node drains, or its connection is old. */
+/** A stream that stays open until its client ends it, the node drains, or its connection reaches the maximum age. */
 export interface LongStream {
   readonly connection: object;
-  /** The node drains, or the connection is old: answer what was accepted, then end. */
+  /** Finishes the accepted operations, then ends the stream. */
   shutdown(): void;
 }
 
-/** The most streams of answers without a foreseeable end, for all clients together. Each costs some memory and work. */
+/** The maximum number of open watches across all clients. Each watch costs memory and CPU. */
 const watchesMax = 1_000;
 
 export class CallRules {
@@ -34,24 +33,23 @@ export class CallRules {
     this.#options = options;
   }
 
-  /** Refuses new calls from now on, and asks open streams to finish. */
+  /** Starts rejecting new calls, and asks open streams to finish. */
   startDraining(): void {
     if (this.#isDraining) return;
     this.#isDraining = true;
     for (const stream of this.#longStreams()) stream.shutdown();
   }
 
-  /** Asks the open streams of this connection to finish. */
   endStreamsOf(connection: object): void {
     for (const stream of this.#longStreams()) if (stream.connection === connection) stream.shutdown();
   }
 
-  /** A copy, because streams that end leave the sets. */
+  /** Returns a copy, because streams remove themselves from the sets when they end. */
   #longStreams(): readonly LongStream[] {
     return [...this.#duplexes, ...this.#watches];
   }
 
-  /** Why a call may not begin. `undefined`: it may. */
+  /** Returns the reason to reject the call, or undefined if it may start. */
   refusal(method: Method, call: IncomingCall, rights: CallerRights | undefined): Failure | undefined {
     if (this.#isDraining && !method.alwaysOn) return { kind: 'draining' };
     if (rights !== undefined && method.permission !== 'none') {
@@ -64,22 +62,23 @@ export class CallRules {
       kind: 'invalid',
       reason: 'too-large',
       field: 'metadata',
-      problem: `${grouped(bytes)} bytes of request headers; the limit is ${grouped(this.#options.headerBytesMax)} bytes. Send a smaller token or fewer headers, or raise limits.header_bytes_max`,
+      problem: `${grouped(bytes)} bytes of request headers exceed the limit of ${grouped(this.#options.headerBytesMax)} bytes. Send a smaller token or fewer headers, or raise limits.header_bytes_max`,
     };
   }
 
-  /** Monotonic milliseconds at which to give up a call. A stream (`isEndless`) whose client names no deadline has none. */
+  /**
+   * Returns the call's deadline in monotonic milliseconds. A long-lived stream (`isEndless`) has one only if its client set one.
+   */
   giveUpMs(call: IncomingCall, arrivedMs: number, isEndless: boolean): number {
     const deadline = call.deadlineEpochMs();
     if (deadline === Number.POSITIVE_INFINITY) {
       return isEndless ? Number.POSITIVE_INFINITY : arrivedMs + workMs(deadline, this.#options);
     }
-    // The time that is left now. The call may have arrived long ago.
+    // Measure from the current time, because the call may have been queued for a while.
     const leftMs = deadline - this.#clock.wallMicros() / 1000;
     return this.#clock.monotonicMs() + (isEndless ? leftMs : workMs(leftMs, this.#options));
   }
 
-  /** Registers a new bidirectional stream. */
   openDuplex(duplex: LongStream): void {
     this.#duplexes.add(duplex);
   }
@@ -88,10 +87,10 @@ export class CallRules {
     this.#duplexes.delete(duplex);
   }
 
-  /** Why one more watch may not begin. `undefined`: it has begun. */
+  /** Registers a watch, or returns an error message if too many are open. */
   openWatch(watch: LongStream): string | undefined {
     if (this.#watches.size >= watchesMax) {
-      return `${grouped(watchesMax)} long streams are open on this node, and it opens no more: ask another`;
+      return `too many streams: the node has reached its limit of ${grouped(watchesMax)} long-lived streams`;
     }
     this.#watches.add(watch);
     return undefined;

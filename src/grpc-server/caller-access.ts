@@ -1,4 +1,4 @@
-/** Checks the permissions that each method demands of its callers. Other files decide who the caller is and what it may do. */
+/** Enforces the permissions that each method requires. Authentication and role lookup happen elsewhere. */
 
 import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
 import type { Permission } from '../core/access/permission.ts';
@@ -7,12 +7,12 @@ import { callerAt } from '../tls/connection-caller.ts';
 import type { IncomingCall } from './incoming-call.ts';
 
 export interface CallerAccess {
-  /** Resolves when `rightsOf` can tell who sent this header. `undefined`: it already can. */
+  /** Resolves when `rightsOf` can identify the sender of this header. Returns undefined if it already can. */
   verify(authorization: string | undefined): Promise<void> | undefined;
   rightsOf(shown: ShownCredentials): CallerRights;
 }
 
-/** Lets a call go on when its caller is known. That is at once, except for new tokens of another issuer. */
+/** Continues a call once its caller is identified. This is synchronous, except for a new token from an external issuer. */
 export function whenVerified(
   access: CallerAccess | undefined,
   { shown }: Pick<IncomingCall, 'shown'>,
@@ -23,7 +23,7 @@ export function whenVerified(
   else void verifying.then(goOn);
 }
 
-/** What the caller of this call may do. Calls with the same headers on a connection share the answer. */
+/** Returns the caller's rights. Calls with the same headers on one connection share the result. */
 export function rightsOf(
   access: CallerAccess | undefined,
   { shown, connection }: IncomingCall,
@@ -37,12 +37,12 @@ export function rightsOf(
   return shown.rights;
 }
 
-/** The address of the other end of an HTTP/2 connection. `undefined`: the connection is gone. */
+/** Returns the remote address of an HTTP/2 connection, or undefined if the connection is closed. */
 export function addressAt(connection: object): string | undefined {
   return (connection as { readonly socket?: { readonly remoteAddress?: string } }).socket?.remoteAddress;
 }
 
-/** Why the caller may not make this request. `reported`: see `CallerRights.refusal`. */
+/** Returns a failure if the caller may not make this request. For `reported`, see `CallerRights.refusal`. */
 export function rejectionOf<Request>(
   permission: Permission<Request>,
   request: Request,

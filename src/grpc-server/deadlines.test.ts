@@ -1,5 +1,3 @@
-/** Deadlines, as clients give them. */
-
 import { gzipSync } from 'node:zlib';
 import { Metadata } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
@@ -59,7 +57,7 @@ function responseAtTheDeadline(): number[] {
   return waits;
 }
 
-test('the server gives up before the client does, so that the detail arrives', async () => {
+test('the server times out before the client, so that the error detail arrives', async () => {
   await start();
   responseAtTheDeadline();
   const failure = await failureOf((options) =>
@@ -71,7 +69,7 @@ test('the server gives up before the client does, so that the detail arrives', a
   });
 });
 
-test('calls without a deadline get one, and long ones are cut', async () => {
+test('applies a default deadline and caps long ones', async () => {
   await start({ requestMs: 300, requestMsMax: 600 });
   const waits = responseAtTheDeadline();
   const failure = await failureOf((options) => clients.keyValue.get({ key }, options));
@@ -85,7 +83,7 @@ test('calls without a deadline get one, and long ones are cut', async () => {
 });
 
 test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M', '99999999H', '0n', '1.5S'])(
-  'a strange grpc-timeout (%s) has a defined answer',
+  'an unusual grpc-timeout (%s) gets a well-defined response',
   async (timeout) => {
     await start();
     const response = await rawCall(port.address, { 'grpc-timeout': timeout }, grpcMessage(getRequest));
@@ -94,7 +92,7 @@ test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M',
   },
 );
 
-test('a stream of answers that meets its deadline ends with a status, and not in silence', async () => {
+test('a response stream that reaches its deadline ends with a status', async () => {
   await start();
   const keys = Array.from({ length: 50 }, (_, i) => ({ key: Buffer.from(`k${i}`) }));
   const message = BatchGetRequest.encode(BatchGetRequest.fromPartial({ keys })).finish();
@@ -111,7 +109,7 @@ test('a stream of answers that meets its deadline ends with a status, and not in
   }
 });
 
-test('a stream whose next message is malformed ends with a status, and not in silence', async () => {
+test('a stream whose next message is malformed ends with a status', async () => {
   await start();
   const ask = grpcMessage(Buffer.from([58, 0]));
   for (let round = 0; round < 20; round++) {
@@ -125,10 +123,10 @@ test('a stream whose next message is malformed ends with a status, and not in si
   }
 });
 
-test.each(['own', 'node'] as const)('HTTP/2 by %s: a deadline may be a month away', async (http2) => {
+test.each(['own', 'node'] as const)('%s HTTP/2: accepts a deadline that is a month away', async (http2) => {
   await start({ http2 });
   const month = { 'grpc-timeout': '720H' };
-  // A compressed call is served by grpc-js, as a stream is.
+  // Compressed calls go through grpc-js, like streams.
   const compressed = grpcMessage(gzipSync(getRequest), 1);
   const headers = { ...month, 'grpc-encoding': 'gzip' };
   expect((await rawCall(port.address, headers, compressed)).grpcStatus).toBe('0');

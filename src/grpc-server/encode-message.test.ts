@@ -6,7 +6,7 @@ function valueWith(length: number): Value {
   return { data: new Uint8Array(length).fill(length), contentType: `${length} bytes`, metadata: {} };
 }
 
-test('messages of all sizes, one after another, are what the generated code makes of them', () => {
+test('consecutive messages of all sizes match the output of the generated code', () => {
   const values = [3, 10_240, 0, 100, 1_000_000, 5].map(valueWith);
   const encoded = values.map((value) => encodeMessage(Value, value));
   for (const [index, value] of values.entries()) {
@@ -14,13 +14,13 @@ test('messages of all sizes, one after another, are what the generated code make
   }
 });
 
-test('a message that fails half-way leaves nothing in the next one', () => {
+test('a failed encoding does not corrupt the next message', () => {
   const broken: Value = { ...valueWith(50), metadata: null as never };
   expect(() => encodeMessage(Value, broken)).toThrow(TypeError);
   expect(encodeMessage(Value, valueWith(7))).toEqual(Value.encode(valueWith(7)).finish());
 });
 
-test('a message that is encoded while another one is has a writer of its own', () => {
+test('a nested encoding uses a separate writer', () => {
   const outer = takeWriter();
   outer.uint32(10);
   expect(takeWriter()).not.toBe(outer);

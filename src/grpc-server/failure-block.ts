@@ -1,9 +1,9 @@
-/** Failures as Kindred's own HTTP/2 sends them: headers that end the stream, in the same form as those of grpc-js. */
+/** Encodes failures as trailers-only responses for the built-in HTTP/2 server, in the same form as grpc-js. */
 
 import type { StatusObject } from '@grpc/grpc-js';
 import { encodeFields, type Field } from '../http2/hpack-encoder.ts';
 
-/** The fields at the beginning of every answer. */
+/** The headers that start every response. */
 export const responseFields: readonly Field[] = [
   [':status', '200'],
   ['content-type', 'application/grpc+proto'],
@@ -11,7 +11,7 @@ export const responseFields: readonly Field[] = [
   ['grpc-encoding', 'identity'],
 ];
 
-/** Encoded failures, because an overloaded node refuses thousands of calls with the same status. */
+/** Caches encoded failures, because an overloaded node rejects thousands of calls with the same status. */
 const blocks = new WeakMap<StatusObject, Buffer>();
 
 export function failureBlock(status: StatusObject): Buffer {

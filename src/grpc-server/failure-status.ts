@@ -1,22 +1,17 @@
-/**
- * The table of the error contract: the gRPC code, reason and outcome of each failure, and the advice in its message.
- * `docs/reference/errors.md` has the same table for users.
- */
+/** Maps each failure to its gRPC code, reason, write outcome and message. Keep `docs/reference/errors.md` in sync. */
 
 import { status } from '@grpc/grpc-js';
 import type { Failure, WriteOutcome } from '../core/coordinator/failure.ts';
 import { ErrorReason } from '../gen/kindred/v1/types.ts';
 
-/** The operation that failed, as far as the message depends on it. */
 export interface FailedOperation {
   readonly kind: 'read' | 'write';
-  /** Whether a write may be sent again without a second effect. */
+  /** True if the write can be retried without being applied twice. */
   readonly hasRequestId: boolean;
-  /** It merges an exported record, which may always be sent again. */
+  /** True for the merge of an exported record, which is always safe to retry. */
   readonly isImport?: boolean;
 }
 
-/** What a client is told of a failure. */
 export interface FailureStatus {
   readonly code: status;
   readonly reason: ErrorReason;
@@ -25,7 +20,7 @@ export interface FailureStatus {
   readonly retryAfterMs?: number;
 }
 
-/** What a client is told of this failure, as if the operation had been sent only once. */
+/** Returns the status to report for a failure, assuming that the operation was sent only once. */
 export function failureStatusOf<K extends Failure['kind']>(
   failure: Failure & { readonly kind: K },
   operation: FailedOperation,
@@ -51,24 +46,24 @@ const statuses: {
     notApplied(
       status.NOT_FOUND,
       ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,
-      `no bucket "${failure.bucket}": name one of ListBuckets, or create it with "kindred bucket create ${failure.bucket}"`,
+      `no bucket "${failure.bucket}": name one of ListBuckets' results, or create the bucket with "kindred bucket create ${failure.bucket}"`,
     ),
   'not-enough-replicas': (failure) =>
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
-      `the level needs ${replicas(failure.required)}, ${failure.alive} of the key's are up; nothing was sent. ` +
+      `not enough replicas: the consistency level requires ${replicas(failure.required)}, but the key has ${failure.alive} available; the request was not executed. ` +
         (failure.advice ??
           (failure.alive === 0
-            ? 'Try again when a replica is up'
-            : 'Try again later, or accept a weaker level')),
+            ? 'Retry when a replica is available'
+            : 'Retry later, or use a weaker level')),
     ),
   'quorum-timeout': (failure, operation) => ({
     code: status.DEADLINE_EXCEEDED,
     reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
     outcome: failure.outcome,
     message:
-      `${failure.answered} of the ${failure.required} replicas needed answered in time. ` +
+      `timed out waiting for replicas: ${failure.answered} of ${failure.required} required replicas responded before the deadline. ` +
       advice(failure.outcome, operation, failure.isIdKept),
   }),
   'replica-failure': (failure, operation) => ({
@@ -76,27 +71,27 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
     outcome: failure.outcome,
     message:
-      `${failure.answered} of the ${failure.required} replicas needed answered, and too many of the others failed. ` +
+      `too many replicas failed: ${failure.answered} of ${failure.required} required replicas responded. ` +
       advice(failure.outcome, operation),
   }),
   'context-not-reached': () =>
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_CONTEXT_NOT_REACHED,
-      'no replica that answered has received all that the context covers, or too few answered to know what the write has to see. ' +
-        'Try again, or read the key again',
+      'the replicas that responded have not caught up with the context, or too few responded to determine which versions the write must see; ' +
+        'the request was not executed. Retry, or read the key again',
     ),
   conflict: (failure) =>
     notApplied(
       status.FAILED_PRECONDITION,
       ErrorReason.ERROR_REASON_CONFLICT,
-      `${failure.problem}. Read them, merge, and put with the context`,
+      `${failure.problem}. Read the key, merge its versions, and put the result with the context from that read`,
     ),
   'key-exists': (failure) =>
     notApplied(
       status.FAILED_PRECONDITION,
       ErrorReason.ERROR_REASON_KEY_EXISTS,
-      `${failure.problem}. Put with the context of this error to replace it`,
+      `${failure.problem}. The write was not applied. To replace the value, put it with the context from this error`,
     ),
   'type-mismatch': (failure) =>
     notApplied(status.FAILED_PRECONDITION, ErrorReason.ERROR_REASON_TYPE_MISMATCH, failure.problem),
@@ -106,20 +101,20 @@ const statuses: {
     notApplied(
       status.RESOURCE_EXHAUSTED,
       ErrorReason.ERROR_REASON_TOO_LARGE,
-      `bucket "${bucket}" holds as many bytes as its quota allows. Delete keys, or have the quota raised (kindred access quota ${bucket} --stored-bytes BYTES)`,
+      `bucket "${bucket}" has reached its storage quota; the write was not applied. Delete keys, or ask an administrator to raise the quota (kindred access quota ${bucket} --stored-bytes BYTES)`,
     ),
   overloaded: (failure) => ({
     code: status.RESOURCE_EXHAUSTED,
     reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
     outcome: 'not-applied',
-    message: `${failure.problem}. Try again after ${Math.ceil(failure.retryAfterMs)} ms, or ask another node`,
+    message: `${failure.problem}. Retry after ${Math.ceil(failure.retryAfterMs)} ms, or use another node`,
     retryAfterMs: failure.retryAfterMs,
   }),
   draining: () =>
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NODE_DRAINING,
-      'the node is shutting down, or ends an old connection; nothing was done. Ask again, or another node',
+      'the node is shutting down or closing an old connection; the request was not executed. Retry, or use another node',
     ),
   unauthenticated: ({ problem }) =>
     notApplied(status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED, problem),
@@ -127,7 +122,7 @@ const statuses: {
     notApplied(
       status.PERMISSION_DENIED,
       ErrorReason.ERROR_REASON_UNSPECIFIED,
-      `${identity} lacks the permission ${permission}, or has it for other keys only. Ask an administrator for a role with it`,
+      `${identity} lacks the permission ${permission}, or has it only for other keys. Ask an administrator for a role that grants it`,
     ),
   'storage-failed': (failure, operation) => {
     const unknown = operation.kind === 'write' && failure.outcome === 'unknown';
@@ -135,7 +130,7 @@ const statuses: {
       code: unknown ? status.ABORTED : status.UNAVAILABLE,
       reason: ErrorReason.ERROR_REASON_STORAGE_FAILED,
       outcome: failure.outcome,
-      message: `${failure.problem}. ${unknown ? advice('unknown', operation) : 'Ask another node'}`,
+      message: `${failure.problem}. ${unknown ? advice('unknown', operation) : 'Retry on another node'}`,
     };
   },
   'disk-full': (failure, operation) => {
@@ -144,41 +139,41 @@ const statuses: {
       code: unknown ? status.ABORTED : status.RESOURCE_EXHAUSTED,
       reason: ErrorReason.ERROR_REASON_DISK_FULL,
       outcome: failure.outcome,
-      message: `${failure.problem}. ${unknown ? advice('unknown', operation) : 'Free space on the node, or ask another'}`,
+      message: `${failure.problem}. ${unknown ? advice('unknown', operation) : 'Free up disk space on the node, or retry on another node'}`,
     };
   },
   contention: (_failure, operation) => ({
     code: status.ABORTED,
     reason: ErrorReason.ERROR_REASON_CONTENTION,
     outcome: 'unknown',
-    message: `another node took the lead of the key while the write was under way. ${advice('unknown', operation)}`,
+    message: `another node took the lead for this key while the write was in flight. ${advice('unknown', operation)}`,
   }),
   'request-forgotten': () => ({
     code: status.ABORTED,
     reason: ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN,
     outcome: 'unknown',
     message:
-      'this attempt did nothing. The key was written since, and nobody remembers whether an earlier attempt was part of that: read the key',
+      'this attempt was not applied, but an earlier one may have been. The key has been written since, and its request history is too short to tell: read the key to check',
   }),
   'writer-expired': ({ outcome }) => ({
     code: outcome === 'unknown' ? status.ABORTED : status.FAILED_PRECONDITION,
     reason: ErrorReason.ERROR_REASON_WRITER_EXPIRED,
     outcome,
     message:
-      'the counter does not know this writer_id, so this attempt added nothing. Ask for a new one, and begin again at 0' +
-      (outcome === 'unknown' ? '. An earlier attempt may have been counted: read the key' : ''),
+      'the counter does not recognize this writer_id, so this attempt added nothing. Request a new writer_id, and restart its total at 0' +
+      (outcome === 'unknown' ? '. An earlier attempt may have been counted: read the key to check' : ''),
   }),
   'operation-unknown': (failure) =>
     notApplied(
       status.NOT_FOUND,
       ErrorReason.ERROR_REASON_OPERATION_UNKNOWN,
-      `${failure.node} knows no such operation: it remembers the last 100 since its start`,
+      `operation not found on ${failure.node}: a node keeps only the last 100 operations since it started`,
     ),
   'operation-running': (failure) =>
     notApplied(
       status.FAILED_PRECONDITION,
       ErrorReason.ERROR_REASON_OPERATION_RUNNING,
-      `${failure.problem}. Wait for it, or cancel it`,
+      `${failure.problem}. Wait for it to finish, or cancel it`,
     ),
   'change-refused': ({ cause, problem }, operation) => {
     if (cause === 'request') {
@@ -202,17 +197,16 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_RETRY_UNSAFE,
     outcome: 'unknown',
     message:
-      'your gRPC client sent this write again by itself, and it has no request_id: the first attempt may have been ' +
-      'applied. Set options.request_id, or turn off the retry policy for writes',
+      'your gRPC client automatically retried a write that has no request_id. The retry was rejected, but the first attempt may have been ' +
+      'applied. Set options.request_id, or disable the retry policy for writes',
   }),
 };
 
 /**
- * Whether the limit of a field belongs to this node's resources, and not to the request alone. This is true for the stored record
- * and for the headers.
+ * Returns true if the field's limit protects a node resource (the stored record or the headers), not just the request's validity.
  */
 function isResource(field: string): boolean {
-  // The field of a batch item comes after the item's own path.
+  // In a batch, the field is prefixed with the item's path.
   return field === 'metadata' || field === 'record' || field.endsWith('.record');
 }
 
@@ -234,13 +228,13 @@ function replicas(count: number): string {
   return count === 1 ? '1 replica' : `${count} replicas`;
 }
 
-/** What to do after a failure with this outcome. `isIdKept`: see `Failure`. */
+/** Returns the retry advice for a failure with this outcome. For `isIdKept`, see `Failure`. */
 export function advice(outcome: WriteOutcome, operation: FailedOperation, isIdKept = true): string {
-  if (operation.kind === 'read') return 'Try again, or accept a weaker level';
-  if (outcome !== 'unknown') return 'The write was not applied: try again';
+  if (operation.kind === 'read') return 'Retry, or use a weaker level';
+  if (outcome !== 'unknown') return 'The write was not applied and is safe to retry';
   if (operation.isImport === true) return 'Some replicas may have merged the record: import it again';
   if (!operation.hasRequestId)
-    return 'The write may have been applied: read the key before you send it again, and give writes a request_id';
-  const again = 'The write may have been applied: send it again with the same request_id';
-  return isIdKept ? `${again}, or ask GetWriteOutcome` : again;
+    return 'The write may have been applied: read the key before you retry. To make retries safe, give writes a request_id';
+  const again = 'The write may have been applied: retry it with the same request_id';
+  return isIdKept ? `${again}, or call GetWriteOutcome` : again;
 }

@@ -1,5 +1,5 @@
 /**
- * What the two implementations of plain unary calls share of gRPC over HTTP/2:
+ * The parts of gRPC over HTTP/2 that both implementations of plain unary calls share. See
  * https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
  */
 
@@ -16,18 +16,17 @@ const unitMs: Readonly<Record<string, number>> = {
   n: 1e-6,
 };
 
-/** The milliseconds of a `grpc-timeout`. `undefined`: it does not have the form that the protocol demands. */
+/** Parses a `grpc-timeout` header into milliseconds. Returns undefined if it is malformed. */
 export function timeoutMsOf(value: string): number | undefined {
   const match = plainTimeout.exec(value);
   return match === null ? undefined : Number(match[1]) * (unitMs[match[2] as string] as number);
 }
 
-/** Whether a content type is that of plain calls. */
 export function isPlainType(contentType: string): boolean {
   return contentType === 'application/grpc' || contentType === 'application/grpc+proto';
 }
 
-/** Headers that HTTP/2 and gRPC need for themselves. They do not count as the client's. */
+/** Protocol headers, which don't count toward the client's header size limit. */
 export const ownHeaders: ReadonlySet<string> = new Set([
   'grpc-timeout',
   'grpc-encoding',
@@ -39,11 +38,11 @@ export const ownHeaders: ReadonlySet<string> = new Set([
 
 const noBytes: Buffer = Buffer.alloc(0);
 
-/** Collects the single request message of a plain call, and tracks the end of the call. Error messages are those of grpc-js. */
+/** Collects the single request message of a plain call, and tracks the end of the call. Error messages match those of grpc-js. */
 export abstract class PlainCall {
   request: Buffer = noBytes;
   readonly #messageBytesMax: number;
-  /** The first `#receivedBytes` hold what has arrived. Most requests arrive in one piece, which isn't copied. */
+  /** The first `#receivedBytes` bytes are valid. Most requests arrive in one chunk, which isn't copied. */
   #received: Buffer = noBytes;
   #receivedBytes = 0;
   #onOver: (() => void) | undefined;
@@ -70,7 +69,7 @@ export abstract class PlainCall {
   /** Fails the call without passing its request to a handler. */
   protected abstract reject(code: status, details: string): void;
 
-  /** Adds bytes of the request. Returns whether more are expected. */
+  /** Appends a chunk of the request. Returns true if more bytes are expected. */
   protected receive(bytes: Buffer): boolean {
     if (this.#receivedBytes === 0) this.#received = bytes;
     else this.#append(bytes);
@@ -98,7 +97,7 @@ export abstract class PlainCall {
     return true;
   }
 
-  /** All frames share one array, because a frame may have a single byte. Each byte is copied a few times at most. */
+  /** Copies all frames into one growing array, because a frame may hold just one byte. Each byte is copied at most a few times. */
   #append(bytes: Buffer): void {
     const needed = this.#receivedBytes + bytes.length;
     if (this.#received.length < needed) {

@@ -1,24 +1,23 @@
-/** The standard health service (grpc.health.v1): SERVING until the node drains, for the whole server and each service. */
+/** The standard health service (grpc.health.v1). It reports SERVING for the server and each service until the node drains. */
 
 import { status } from '@grpc/grpc-js';
 import { HealthDefinition } from 'nice-grpc-server-health';
 import { type Service, type StreamingCall, service } from './service.ts';
 import { StatusError } from './status.ts';
 
-// grpc.health.v1.HealthCheckResponse.ServingStatus: on the wire, so it may not change. The package does not export it.
+// The wire values of grpc.health.v1.HealthCheckResponse.ServingStatus, which the package does not export. They must not change.
 const serving = 1;
 const notServing = 2;
 const serviceUnknown = 3;
 
-/** Whether this node may be sent work. */
 export class Health {
   readonly #names: ReadonlySet<string>;
-  /** One for each open watch. The limit on streams per connection bounds their number. */
+  /** One callback per open watch. The limit on streams per connection bounds their number. */
   readonly #watches = new Set<() => void>();
   #serving = true;
   #closed = false;
 
-  /** `names`: the full names of the services that clients may ask about. The empty name is the server as a whole. */
+  /** `names` lists the full names of the services that clients can check. The empty name means the whole server. */
   constructor(names: readonly string[]) {
     this.#names = new Set(['', ...names]);
   }
@@ -41,12 +40,12 @@ export class Health {
         check: ({ service: name }) => {
           const known = this.#response(name);
           if (known !== serviceUnknown) return Promise.resolve({ status: known });
-          const message = 'no service of that name on this server';
+          const message = 'unknown service name';
           return Promise.reject(new StatusError({ code: status.NOT_FOUND, message, detail: undefined }));
         },
         watch: ({ service: name }, call) => this.#watch(name, call),
       },
-      // Load balancers and supervisors ask without a token.
+      // Load balancers and supervisors call without a token.
       { check: 'none', watch: 'none' },
       { alwaysOn: true },
     );

@@ -1,36 +1,35 @@
-/** A call in the form that handlers use, whatever carries it: Kindred's own HTTP/2, node:http2, grpc-js, or the simulator. */
+/** The transport-independent view of a call, implemented for the built-in HTTP/2 server, node:http2, grpc-js and the simulator. */
 
 import type { ServerHttp2Stream } from 'node:http2';
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../core/access/caller-rights.ts';
 
-/** What the headers of a call tell about its caller. Calls with the same headers on one connection may share this object. */
+/** The credentials in a call's headers. Calls with the same headers on one connection may share this object. */
 export interface ShownHeaders {
   readonly authorization: string | undefined;
-  /** What the caller may do, once somebody has asked. */
+  /** The caller's rights, cached on first use. */
   rights?: CallerRights;
 }
 
-/** What is known of a call before its first message. */
+/** The properties of a call that are available before its first message. */
 export interface IncomingCall {
-  /** The connection of the call, for fair shares. */
+  /** Identifies the connection for fair queuing. */
   readonly connection: object;
   readonly shown: ShownHeaders;
-  /** Bytes of the request's headers, without those that HTTP/2 and gRPC need for themselves. */
+  /** Returns the size of the request headers, excluding protocol headers. */
   headerBytes(): number;
-  /** The client's gRPC library says that it sent this call before, by itself. */
+  /** Returns true if the client's gRPC library marked this call as an automatic retry. */
   isRetry(): boolean;
-  /** Milliseconds since 1970 by this machine's clock. `Infinity`: the client set no deadline. */
+  /** Returns the deadline in Unix milliseconds on the local clock, or `Infinity` if the client set none. */
   deadlineEpochMs(): number;
 }
 
-/** A call with one request and one answer. */
 export interface IncomingUnaryCall extends IncomingCall {
   readonly request: Buffer;
-  /** Nobody waits for the answer any more. */
+  /** True if the client has stopped waiting for the response. */
   readonly cancelled: boolean;
   readonly stream: CallStream;
-  /** Calls back when the call is over, even if it ended well. There is only one listener. */
+  /** Sets the single listener that is called when the call ends, whether or not it succeeded. */
   onceOver(listener: () => void): void;
   /** Ends the call with OK and this message. */
   response(message: Buffer): void;
@@ -38,40 +37,39 @@ export interface IncomingUnaryCall extends IncomingCall {
   fail(status: StatusObject): void;
 }
 
-/** Takes a unary call once its request is complete. */
+/** Receives a unary call once its request is complete. */
 export type TakeUnaryCall = (call: IncomingUnaryCall) => void;
 
-/** A request that is not read, because it is longer than any message may be or breaks a rule of gRPC. */
+/** A request that can't be read, because it exceeds the message size limit or violates the gRPC protocol. */
 export interface UnreadRequest {
-  /** `/kindred.v1.KeyValueService/Get` */
+  /** For example, `/kindred.v1.KeyValueService/Get`. */
   readonly path: string;
   readonly isRetry: boolean;
-  /** A handler has received earlier messages of the same call. */
+  /** True if a handler has received earlier messages on the same call. */
   readonly followsOthers: boolean;
-  /** The code and the text that grpc-js uses for such a call. */
+  /** The code and message that grpc-js reports for this error. */
   readonly code: status;
   readonly details: string;
 }
 
-/** The status to end the call with. */
 export type RejectUnread = (request: UnreadRequest) => StatusObject;
 
-/** Where everything that carries calls delivers them. */
+/** The entry points to which transports deliver calls. */
 export interface CallRoutes {
-  /** The handlers of unary calls by path. */
+  /** Unary handlers, keyed by path. */
   readonly unary: ReadonlyMap<string, TakeUnaryCall>;
   readonly rejectUnread: RejectUnread;
 }
 
-/** The part of a call's HTTP/2 stream that is needed to give it up. */
+/** The members of an HTTP/2 stream that are needed to abort a call. */
 export type CallStream = Pick<ServerHttp2Stream, 'writableEnded' | 'close'> &
   Partial<Pick<ServerHttp2Stream, 'session'>> & {
-    /** Monotonic milliseconds at which the client last took part of an answer. `undefined`: node:http2 does not tell. */
+    /** The monotonic time at which the client last read part of a response. It is not available with node:http2. */
     readonly movedMs?: number;
   };
 
-/** Stands for a connection that is already gone. */
+/** A placeholder for a closed connection. */
 export const nobody: object = {};
 
-/** The header in which a gRPC library says how often it has sent a call before. */
+/** The header in which a gRPC library reports the number of previous attempts. */
 export const previousAttemptsHeader = 'grpc-previous-rpc-attempts';

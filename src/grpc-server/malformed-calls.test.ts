@@ -1,4 +1,4 @@
-/** What is no proper call has a defined answer. */
+/** Every malformed call gets a well-defined response. */
 
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
@@ -39,7 +39,7 @@ async function stillWorks(): Promise<void> {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 }
 
-test('messages up to the limit pass, larger ones are RESOURCE_EXHAUSTED', async () => {
+test('accepts messages up to the limit, and rejects larger ones with RESOURCE_EXHAUSTED', async () => {
   await start({ messageBytesMax: 100_000 });
   const below = PutRequest.fromPartial({ key, value: { data: Buffer.alloc(99_900) } });
   await clients.keyValue.put(below);
@@ -50,7 +50,7 @@ test('messages up to the limit pass, larger ones are RESOURCE_EXHAUSTED', async 
   await stillWorks();
 });
 
-test('headers up to the limit pass, larger ones are RESOURCE_EXHAUSTED with a detail', async () => {
+test('accepts headers up to the limit, and rejects larger ones with RESOURCE_EXHAUSTED and a detail', async () => {
   await start();
   const call = (bytes: number) => (options: object) =>
     clients.keyValue.put({ key, value }, { ...options, metadata: Metadata({ 'x-pad': 'x'.repeat(bytes) }) });
@@ -80,13 +80,13 @@ test.each([
   ],
   ['a length of 4 GiB', grpcMessage(getRequest, 0, 0xffffffff), {}, ['8']],
   ['half a message', grpcMessage(getRequest, 0, 1000), {}, ['12', '13', '3', undefined]],
-  ['the flag of compression without an encoding', grpcMessage(getRequest, 1), {}, ['0', '13', '12']],
+  ['the compression flag without an encoding', grpcMessage(getRequest, 1), {}, ['0', '13', '12']],
   ['gzip garbage', grpcMessage(Buffer.from('garbage'), 1), { 'grpc-encoding': 'gzip' }, ['13']],
   ['a gzip bomb', grpcMessage(gzipSync(Buffer.alloc(200_000_000)), 1), { 'grpc-encoding': 'gzip' }, ['8']],
   ['an unknown encoding', grpcMessage(getRequest, 1), { 'grpc-encoding': 'nonsense' }, ['12']],
   ['an unknown method', grpcMessage(getRequest), { ':path': '/kindred.v1.KeyValueService/Nothing' }, ['12']],
   ['a peer service', grpcMessage(getRequest), { ':path': '/kindred.peer.v1.PeerService/Data' }, ['12']],
-] as const)('%s has a defined answer', async (_, body, headers, expected) => {
+] as const)('%s gets a well-defined response', async (_, body, headers, expected) => {
   await start();
   const response = await rawCall(port.address, headers, body);
   expect(expected).toContain(response.grpcStatus);
@@ -108,17 +108,17 @@ const pipelineMessage = (bytes: number): Buffer =>
 const service = '/kindred.v1.KeyValueService';
 
 // Reason 21 is INVALID_REQUEST, 10 is TOO_LARGE.
-describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken in says so', (http2) => {
+describe.each(['own', 'node'] as const)('%s HTTP/2: an unreadable write is reported as not applied', (http2) => {
   test.each([
     ['too large', 'Put', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
-    ['too large and not all there', 'Put', grpcMessage(putRequest, 0, 100_001), {}, 8, 10],
+    ['too large and truncated', 'Put', grpcMessage(putRequest, 0, 100_001), {}, 8, 10],
     ['two messages', 'Put', Buffer.concat([grpcMessage(putRequest), grpcMessage(putRequest)]), {}, 12, 21],
     ['no message', 'Put', undefined, {}, 12, 21],
     ['compressed without an encoding', 'Put', grpcMessage(putRequest, 1), {}, 13, 21],
     ['an unknown encoding', 'Put', grpcMessage(putRequest, 1), { 'grpc-encoding': 'nonsense' }, 12, 21],
     ['gzip garbage', 'Put', grpcMessage(Buffer.from('no'), 1), { 'grpc-encoding': 'gzip' }, 13, 21],
     [
-      'too large once it is unpacked',
+      'too large after decompression',
       'Put',
       grpcMessage(gzipSync(Buffer.alloc(100_001)), 1),
       { 'grpc-encoding': 'gzip' },
@@ -138,7 +138,7 @@ describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken
       detail: { reason, writeOutcome: 1, safeToRetry: true },
     });
     expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} refused ${code} ${reason}`]);
-    // An earlier attempt may have reached a node that takes such requests.
+    // An earlier attempt may have reached a node that accepts such requests.
     const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
     expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });
     expect(port.coordination.writes).toBe(0);
@@ -150,7 +150,7 @@ describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken
     expect(response).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
   });
 
-  test('a pipeline whose second message is too large does not say that the first was not applied', async () => {
+  test('an oversized second message in a pipeline does not report the first as not applied', async () => {
     await start({ http2, messageBytesMax: 100_000 });
     port.coordination.before = () => new Promise<void>(() => {});
     const client = new RawHttp2Client(port.server.port);
@@ -165,7 +165,7 @@ describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken
   });
 });
 
-test('what is no gRPC at all is refused in HTTP', async () => {
+test('rejects non-gRPC requests at the HTTP level', async () => {
   await start();
   expect(
     (await rawCall(port.address, { 'content-type': 'text/plain' }, grpcMessage(getRequest))).httpStatus,

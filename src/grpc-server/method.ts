@@ -1,4 +1,4 @@
-/** One method of a service and its messages, as far as the handlers need to know them. */
+/** Describes a service method to its handler, and encodes and decodes its messages. */
 
 import type { Permission } from '../core/access/permission.ts';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
@@ -8,10 +8,9 @@ import type { MessageType } from './service.ts';
 export interface Method {
   readonly name: string;
   readonly writes: boolean;
-  /** A stream of answers that goes on until the client has enough. */
+  /** True if the response stream stays open until the client ends it. */
   readonly watches: boolean;
   readonly alwaysOn: boolean;
-  /** What the method demands of its callers. */
   // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
   readonly permission: Permission<any>;
   // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
@@ -20,17 +19,16 @@ export interface Method {
   readonly responseType: MessageType<any>;
 }
 
-/** The longest request of a service that must always answer. Such requests are not counted, and contain a name at most. */
+/** The request size limit for always-on services. Their requests bypass admission control and contain at most a name. */
 const alwaysOnBytesMax = 4096;
 
-/** Decodes a request, or tells why that fails. */
 export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure {
   if (method.alwaysOn && bytes.length > alwaysOnBytesMax) {
     return {
       kind: 'invalid',
       reason: 'too-large',
       field: 'message',
-      problem: `${grouped(bytes.length)} bytes; the limit of this service is ${grouped(alwaysOnBytesMax)} bytes`,
+      problem: `${grouped(bytes.length)} bytes exceed this service's limit of ${grouped(alwaysOnBytesMax)} bytes`,
     };
   }
   try {
@@ -40,7 +38,7 @@ export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure
       kind: 'invalid',
       reason: 'invalid-request',
       field: 'message',
-      problem: 'does not parse as the request of this method: compare the proto files of client and server',
+      problem: "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files",
     };
   }
 }
@@ -49,8 +47,8 @@ let lastResponse: unknown;
 let lastEncoded: Buffer | undefined;
 
 /**
- * Remembers the last answer, because many readers of a hot key get the same one. Nobody may change the answer or its bytes
- * afterwards.
+ * Caches the last result, because readers of a hot key often share a response. The response and its bytes must not be modified
+ * later.
  */
 export function encodeResponse(method: Method, response: unknown): Buffer {
   if (response === lastResponse && lastEncoded !== undefined) return lastEncoded;
@@ -60,7 +58,7 @@ export function encodeResponse(method: Method, response: unknown): Buffer {
   return lastEncoded;
 }
 
-/** Tells a failure from a decoded message. None of our messages has a field `kind`. */
+/** Distinguishes a failure from a decoded message. No request message has a `kind` field. */
 export function isFailure(value: unknown): value is Failure {
   return typeof value === 'object' && value !== null && 'kind' in value;
 }

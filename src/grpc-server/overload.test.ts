@@ -1,4 +1,4 @@
-/** More work than a node takes on, and answers that clients do not take. */
+/** Tests overload and clients that don't read their responses. */
 
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
@@ -48,7 +48,7 @@ async function stillWorks(): Promise<void> {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 }
 
-test('calls that are reset at once cost no work', async () => {
+test('calls that are reset immediately cause no work', async () => {
   await start();
   const socket = connect(port.server.port, '127.0.0.1');
   socket.on('error', () => {});
@@ -60,18 +60,18 @@ test('calls that are reset at once cost no work', async () => {
     frames.push(frame(frameTypes.data, endStream, id, grpcMessage(getRequest)));
     frames.push(frame(frameTypes.reset, 0, id, cancel));
   }
-  // The answer to a last, proper call on the same connection comes after all of them were seen.
+  // The response to a final valid call shows that the server has processed all the earlier frames.
   frames.push(frame(frameTypes.headers, endHeaders, 401, callHeaders('/kindred.v1.KeyValueService/Get')));
   frames.push(frame(frameTypes.data, endStream, 401, grpcMessage(getRequest)));
   socket.write(Buffer.concat(frames));
   await expect.poll(() => port.coordination.reads).toBeGreaterThan(0);
   await stillWorks();
   socket.destroy();
-  // The last call and that of `stillWorks`.
+  // One read is from the final call, and one is from `stillWorks`.
   expect(port.coordination.reads).toBe(2);
 });
 
-test('a full node refuses at once, and says when to come back', async () => {
+test('a full node rejects calls immediately with a retry delay', async () => {
   await start({ requestsInFlightMax: 2 });
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
@@ -107,7 +107,7 @@ test('bytes in flight are bounded too', async () => {
   await running;
 });
 
-/** A client that sends calls of one method, and takes no byte of what is answered. */
+/** Opens a client that calls one method and never reads the responses. */
 function neverReading(
   method: string,
   request: Uint8Array,
@@ -134,7 +134,7 @@ function neverReading(
 
 const mebibyte = 1024 * 1024;
 
-test('answers that a client does not take are counted, and beyond the bound reads are refused', async () => {
+test('counts unread responses, and rejects reads above the limit', async () => {
   await start({ bytesInFlightMax: 8 * mebibyte });
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
@@ -152,7 +152,7 @@ test('answers that a client does not take are counted, and beyond the bound read
   expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
 });
 
-test('a full node gives up answers that nobody takes for as long as a call may last', async () => {
+test('a full node resets responses that stay unread for the maximum call duration', async () => {
   await start({ bytesInFlightMax: 4 * mebibyte, requestMsMax: 200 });
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
@@ -166,7 +166,7 @@ test('a full node gives up answers that nobody takes for as long as a call may l
 test.each([
   ['Get', getRequest],
   ['BatchGet', BatchGetRequest.encode(BatchGetRequest.fromPartial({ keys: [key] })).finish()],
-])('a full node lets a client go on that takes the answer of %s slowly', async (method, request) => {
+])('a full node does not reset a client that reads the %s response slowly', async (method, request) => {
   const { env: real, late } = withLateTimers();
   const monotonicMs = (): number => real.clock.monotonicMs() + late.clock.monotonicMs();
   const env = { ...real, clock: { ...real.clock, monotonicMs } };
@@ -195,7 +195,7 @@ test.each([
   expect(isWhole()).toBe(true);
 });
 
-test('a batch that is not taken stops after a few answers', async () => {
+test('an unread batch pauses after a few responses', async () => {
   await start();
   await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
   const batch = BatchGetRequest.fromPartial({ keys: Array.from({ length: 500 }, () => key) });
@@ -207,7 +207,7 @@ test('a batch that is not taken stops after a few answers', async () => {
   await expect.poll(() => port.server.requestsInFlight + port.server.bytesInFlight).toBe(0);
 });
 
-/** Every operation takes so long on the one thread, as if it were work. */
+/** Makes every operation block the thread for `ms` to simulate work. */
 function worksFor(ms: number): void {
   port.coordination.before = () => {
     const untilMs = performance.now() + ms;
@@ -215,14 +215,14 @@ function worksFor(ms: number): void {
   };
 }
 
-test('more than the node does: what has waited too long is refused at once, and health is not', async () => {
+test('an overloaded node rejects late calls but still serves health checks', async () => {
   // No call may reach its deadline, however slow the machine is.
   await start({ queueMsMax: 20, streamsPerConnectionMax: 1_000, requestMs: 60_000, requestMsMax: 60_000 });
   worksFor(5);
   const health = createClientFactory().create(HealthDefinition, clients.channel);
   let rejected = 0;
   let served = 0;
-  // Each of 400 clients asks again as soon as it is answered, so the queue gets no shorter.
+  // Each of the 400 clients sends a new call as soon as it gets a response, so the queue never shrinks.
   const calls = Array.from({ length: 400 }, async () => {
     while (rejected <= 100) {
       await failureOf((options) => clients.keyValue.put({ key, value }, options)).then(
@@ -241,7 +241,7 @@ test('more than the node does: what has waited too long is refused at once, and 
   const healthy = await health.check({ service: '' });
   expect(healthy.status).toBe(1);
   await Promise.all(calls);
-  // A burst of 100 ms is not refused.
+  // A 100 ms burst is not rejected.
   expect(served).toBeGreaterThan(10);
   port.coordination.before = () => {};
   await stillWorks();

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { durationOfMs, microsOfDuration, microsOfTimestamp, timestampOf } from './protobuf-time.ts';
 
-test('times and spans come back as they were', () => {
+test('timestamps and durations round-trip', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }), (micros) => {
       expect(microsOfTimestamp(timestampOf(micros), 'f')).toBe(micros);

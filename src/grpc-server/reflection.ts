@@ -1,9 +1,8 @@
 /**
- * Server reflection, so that grpcurl and `buf curl` need no proto files. It is served as v1, and unchanged as v1alpha for older
- * clients.
+ * Server reflection (v1, and v1alpha for older clients), so that grpcurl and `buf curl` work without proto files.
  *
- * The messages are encoded and decoded by hand here. The usual package decodes with google-protobuf, in which a group that never
- * ends (a request of a few bytes) causes an endless loop that would stop the whole node.
+ * The messages are encoded and decoded by hand. The usual package uses google-protobuf, which loops forever on an unterminated
+ * group. A request of a few bytes could hang the whole node.
  */
 
 import { fromBinary } from '@bufbuild/protobuf';
@@ -12,7 +11,6 @@ import { type DescriptorProto, FileDescriptorProtoSchema } from '@bufbuild/proto
 import { status } from '@grpc/grpc-js';
 import { type DuplexCall, type Service, service } from './service.ts';
 
-/** What a client may ask. A kind that this server does not know is `unknown`. */
 type Query =
   | { readonly ask: 'file' | 'symbol' | 'extension' | 'extensions-of'; readonly name: string }
   | { readonly ask: 'services' | 'unknown'; readonly name: string };
@@ -20,11 +18,11 @@ type Query =
 interface Request {
   readonly host: string;
   readonly query: Query;
-  /** The request as it arrived, because the answer repeats it. */
+  /** The original request, which the response echoes. */
   readonly bytes: Uint8Array;
 }
 
-// The field numbers of grpc.reflection.v1.ServerReflectionRequest. They are part of the protocol and may never change.
+// The field numbers of grpc.reflection.v1.ServerReflectionRequest. They are part of the protocol and must not change.
 const asks = new Map<number, Query['ask']>([
   [3, 'file'],
   [4, 'symbol'],
@@ -45,7 +43,7 @@ const requestType = {
       if (wireType !== 2 || (field !== 1 && ask === undefined)) reader.skip(wireType, field);
       else if (field === 1) host = reader.string();
       else if (ask === 'extension') {
-        // The type and number of an extension. This server has none, so it does not matter which one is asked for.
+        // Skip the extension's type and number, because this server has no extensions.
         reader.skip(wireType, field);
         query = { ask, name: '' };
       } else if (ask !== undefined) query = { ask, name: reader.string() };
@@ -59,7 +57,7 @@ const responseType = {
   decode: (): BinaryWriter => new BinaryWriter(),
 };
 
-/** v1 and v1alpha. `descriptors`: an encoded FileDescriptorSet. `serviceNames`: the full names that are listed. */
+/** `descriptors` is an encoded FileDescriptorSet, and `serviceNames` holds the full names of the services to list. */
 export function reflectionServices(
   descriptors: Uint8Array,
   serviceNames: readonly string[],
@@ -114,7 +112,7 @@ function responseTo(
     case 'file':
     case 'symbol': {
       const found = query.ask === 'file' ? files.byName(query.name) : files.bySymbol(query.name);
-      if (found === undefined) return failed(response, status.NOT_FOUND, `no such ${query.ask} here`);
+      if (found === undefined) return failed(response, status.NOT_FOUND, `no such ${query.ask}`);
       response.uint32(34).fork();
       for (const file of found) response.uint32(10).bytes(file);
       return response.join();
@@ -123,7 +121,7 @@ function responseTo(
     case 'extensions-of':
       return failed(response, status.NOT_FOUND, 'this API has no extensions');
     case 'unknown':
-      return failed(response, status.UNIMPLEMENTED, 'this server knows no such question');
+      return failed(response, status.UNIMPLEMENTED, 'unsupported reflection request');
   }
 }
 
@@ -136,10 +134,10 @@ interface DescribedFile {
   readonly imports: readonly string[];
 }
 
-/** The files of a descriptor set, by name and by what they define. */
+/** Indexes the files of a descriptor set by name and by symbol. */
 class DescribedFiles {
   readonly #files = new Map<string, DescribedFile>();
-  /** Full name of a message, enum, service or method, and the file that defines it. */
+  /** Maps the full name of a message, enum, service or method to the file that defines it. */
   readonly #symbols = new Map<string, string>();
 
   constructor(descriptors: Uint8Array) {
@@ -150,7 +148,7 @@ class DescribedFiles {
         reader.skip(wireType, field);
         continue;
       }
-      // The original bytes are kept, so clients get exactly what the compiler wrote.
+      // Keep the original bytes, so that clients get exactly what the compiler wrote.
       const bytes = reader.bytes();
       const file = fromBinary(FileDescriptorProtoSchema, bytes);
       this.#files.set(file.name, { bytes, imports: file.dependency });
@@ -164,10 +162,10 @@ class DescribedFiles {
     }
   }
 
-  /** The file itself, followed by everything that it imports. `undefined`: there is no such file. */
+  /** Returns the file followed by its transitive imports, or undefined if there is no such file. */
   byName(name: string): readonly Uint8Array[] | undefined {
     if (!this.#files.has(name)) return undefined;
-    // A set may grow while it is iterated, and it contains each file once.
+    // Iterating over a Set also visits entries added along the way, each once.
     const names = new Set([name]);
     const found: Uint8Array[] = [];
     for (const each of names) {

@@ -1,4 +1,4 @@
-/** What a gRPC library with a retry policy is told, and what it reports to its user. */
+/** Tests automatic retries by gRPC libraries: the pushback that they get, and the outcome that they report. */
 
 import { readFileSync } from 'node:fs';
 import { Metadata } from 'nice-grpc';
@@ -31,7 +31,7 @@ afterEach(async () => {
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };
 
-/** The write calls of one message, each with a request id or without. */
+/** Returns the write calls that have a single request message, with or without a request ID. */
 function writeCalls(options: object): Record<string, (requestId: Uint8Array) => Promise<unknown>> {
   const { keyValue } = clients;
   const expiry = { $case: 'never', value: true } as const;
@@ -66,7 +66,7 @@ async function expectUnknownOfAllWrites(reason: number): Promise<void> {
   }
 }
 
-test('a draining node leaves the outcome of a repeated write unknown', async () => {
+test('a draining node reports an unknown outcome for a retried write', async () => {
   await start();
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
@@ -82,7 +82,7 @@ test('a draining node leaves the outcome of a repeated write unknown', async () 
   await drained;
 });
 
-test('a full node leaves the outcome of a repeated write unknown', async () => {
+test('a full node reports an unknown outcome for a retried write', async () => {
   await start({ requestsInFlightMax: 1 });
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
@@ -93,7 +93,7 @@ test('a full node leaves the outcome of a repeated write unknown', async () => {
   await slow;
 });
 
-test('a repeated write is in doubt when its headers are too long, and not when its bytes are no message', async () => {
+test('a retried write has an unknown outcome if its headers are too long, but not if it is malformed', async () => {
   await start();
   const metadata = Metadata({ 'grpc-previous-rpc-attempts': '2', 'x-pad': 'x'.repeat(8200) });
   const put = { key, value, options: { requestId } };
@@ -103,12 +103,12 @@ test('a repeated write is in doubt when its headers are too long, and not when i
   });
   const headers = { ':path': '/kindred.v1.KeyValueService/Put', 'grpc-previous-rpc-attempts': '1' };
   const response = await rawCall(port.address, headers, grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff])));
-  // No node can have read them, so the earlier attempts did nothing either.
+  // No node could have parsed the message, so the earlier attempts were not applied either.
   expect(response.grpcStatus).toBe('3');
-  expect(response.message).toContain('does not parse');
+  expect(response.message).toContain('cannot be parsed');
 });
 
-test('a stream whose second message does not parse does not say that nothing of the first was applied', async () => {
+test('a malformed second message on a stream does not report the first as not applied', async () => {
   await start();
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
@@ -127,16 +127,16 @@ test('a stream whose second message does not parse does not say that nothing of 
   ]);
   expect(port.coordination.writes).toBe(1);
   release();
-  // And where nothing came before it, nothing was applied.
+  // If the first message is malformed, nothing was applied.
   expect((await rawCall(port.address, path, malformed)).grpcStatus).toBe('3');
 });
 
-// ---- what the library is told ------------------------------------------------------------------
+// ---- retry pushback ----
 
 const put = { key, value, options: { requestId } };
 
 test.each(['own', 'node'] as const)(
-  'HTTP/2 by %s: a refusal that no repetition helps forbids the library to repeat the call',
+  '%s HTTP/2: a permanent failure forbids automatic retries',
   async (http2) => {
     await start({ http2, messageBytesMax: 100_000, requestsInFlightMax: 1 });
     const { keyValue } = clients;
@@ -163,7 +163,7 @@ test.each(['own', 'node'] as const)(
     await expect.poll(() => port.coordination.reads).toBe(1);
     expect(Number(await pushbackOf((options) => keyValue.put(put, options)))).toBeGreaterThan(0);
     expect(Number(await pushbackOf((options) => keyValue.get({ key }, options)))).toBeGreaterThan(0);
-    // The server does not begin a repeated write without a request id.
+    // The server would reject a retried write without a request ID.
     expect(await pushbackOf((options) => keyValue.put({ key, value }, options))).toBe('-1');
     const drained = port.server.drain(10_000);
     expect(await pushbackOf((options) => keyValue.put(put, options))).toBeUndefined();
@@ -174,7 +174,7 @@ test.each(['own', 'node'] as const)(
   },
 );
 
-test('a write that is certainly refused is sent once, and stays refused', async () => {
+test('a permanently rejected write is sent only once', async () => {
   await start();
   const config = readFileSync('docs/develop/service-config-request-ids.json', 'utf8');
   const repeating = clientsOf(port.address, { 'grpc.service_config': config });

@@ -1,4 +1,4 @@
-/** The methods of the services by path, for grpc-js and for Kindred's own HTTP/2. */
+/** Builds a route for each service method, for grpc-js and for the built-in HTTP/2 server. */
 
 import type {
   handleBidiStreamingCall,
@@ -18,13 +18,13 @@ import type { Service } from './service.ts';
 import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
 
 export interface Route {
-  /** `/kindred.v1.KeyValueService/Get` */
+  /** For example, `/kindred.v1.KeyValueService/Get`. */
   readonly path: string;
   readonly method: Method;
   readonly type: 'unary' | 'serverStream' | 'bidi';
-  /** Takes a call that grpc-js carries. */
+  /** The entry point for grpc-js. */
   readonly handle: UntypedHandleCall;
-  /** For a unary method: takes a call, whatever carries it. */
+  /** The transport-independent entry point of a unary method. */
   readonly take?: TakeUnaryCall;
 }
 

@@ -1,4 +1,4 @@
-/** The client port with both ways to speak HTTP/2: health, draining, connections and reflection. */
+/** Tests health, draining, connections and reflection on the client port. */
 
 import { connect, type Socket } from 'node:net';
 import { createClientFactory } from 'nice-grpc';
@@ -44,7 +44,7 @@ async function stillWorks(): Promise<void> {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 }
 
-// ---- both ways to speak HTTP/2 --------------------------------------------------------------
+// ---- both HTTP/2 implementations ----
 
 function versionBytes(response: GetResponse | undefined): number {
   const content = response?.versions[0]?.body;
@@ -52,7 +52,7 @@ function versionBytes(response: GetResponse | undefined): number {
 }
 
 test.each(['own', 'node'] as const)(
-  'HTTP/2 by %s: calls, streams, clients without a table',
+  '%s HTTP/2: serves calls, streams, and clients without a header table',
   async (http2) => {
     await start({ http2 });
     await stillWorks();
@@ -74,7 +74,7 @@ test.each(['own', 'node'] as const)(
   },
 );
 
-test.each(['own', 'node'] as const)('HTTP/2 by %s: metadata may begin or end in a space', async (http2) => {
+test.each(['own', 'node'] as const)('%s HTTP/2: metadata may start or end with a space', async (http2) => {
   await start({ http2 });
   const client = new RawHttp2Client(port.server.port);
   const head = callHeaders('/kindred.v1.KeyValueService/Get', [
@@ -89,7 +89,7 @@ test.each(['own', 'node'] as const)('HTTP/2 by %s: metadata may begin or end in 
 
 // ---- health and draining -------------------------------------------------------------------
 
-test('health: serving by name, unknown names, and watches that hear of a drain', async () => {
+test('health reports known and unknown services, and notifies watches of a drain', async () => {
   await start();
   const health = createClientFactory().create(HealthDefinition, clients.channel);
   expect((await health.check({ service: '' })).status).toBe(1);
@@ -109,7 +109,7 @@ test('health: serving by name, unknown names, and watches that hear of a drain',
   await watching.catch(() => {});
 });
 
-test('a draining node refuses new calls by name and finishes those it has', async () => {
+test('a draining node rejects new calls with NODE_DRAINING and finishes accepted calls', async () => {
   await start();
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
@@ -122,7 +122,7 @@ test('a draining node refuses new calls by name and finishes those it has', asyn
     reason: 23,
     writeOutcome: 0,
   });
-  // The port closes as soon as the last handler is done. Its answer must arrive all the same.
+  // The port closes as soon as the last handler finishes. Its response must still arrive.
   const stopped = drained.then(async (all) => {
     await port.server.close();
     return all;
@@ -132,7 +132,7 @@ test('a draining node refuses new calls by name and finishes those it has', asyn
   expect(await stopped).toBe(true);
 });
 
-test('draining is bounded, and closing cuts off what still runs', async () => {
+test('draining times out, and closing aborts the remaining calls', async () => {
   await start();
   port.coordination.before = () => new Promise<void>(() => {});
   const stuck = failureOf((options) => clients.keyValue.get({ key }, options));
@@ -144,7 +144,7 @@ test('draining is bounded, and closing cuts off what still runs', async () => {
 
 // ---- connections -------------------------------------------------------------------------
 
-test('no connection may have more than its streams', async () => {
+test('limits the number of streams per connection', async () => {
   await start({ streamsPerConnectionMax: 4 });
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
@@ -163,7 +163,7 @@ test('no connection may have more than its streams', async () => {
   expect(most).toBe(4);
 });
 
-test('connections are capped, and those beyond are closed at once', async () => {
+test('immediately closes connections above the limit', async () => {
   await start({ connectionsMax: 3 });
   await stillWorks();
   const sockets: Socket[] = [];
@@ -184,7 +184,7 @@ test('connections are capped, and those beyond are closed at once', async () => 
 
 // ---- reflection --------------------------------------------------------------------------
 
-test('services that are always on take short requests only', async () => {
+test('always-on services accept only short requests', async () => {
   await start();
   for (const path of [
     '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo',
@@ -201,7 +201,7 @@ test('services that are always on take short requests only', async () => {
 });
 
 test.each(['v1', 'v1alpha'])(
-  'reflection %s: lists, describes, and survives a group that never ends',
+  'reflection %s: lists and describes services, and survives an unterminated group',
   async (version) => {
     await start();
     const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
@@ -220,7 +220,7 @@ test.each(['v1', 'v1alpha'])(
       'kindred.v1.GetResponse.State',
     ]) {
       const found = await ask(query(4, symbol));
-      // The file and what it imports.
+      // The response has the file and its imports.
       for (const file of [
         'kindred/v1/kv.proto',
         'kindred/v1/types.proto',
@@ -232,8 +232,8 @@ test.each(['v1', 'v1alpha'])(
     expect(await ask(query(3, 'kindred/v1/bucket.proto'))).toContain('BucketService');
     expect(await ask(query(4, 'kindred.peer.v1.PeerService'))).toContain('no such symbol');
     expect(await ask(Buffer.from([5 * 8 + 2, 0]))).toContain('no extensions');
-    expect(await ask(Buffer.alloc(0))).toContain('no such question');
-    // google-protobuf loops for ever over the first of these.
+    expect(await ask(Buffer.alloc(0))).toContain('unsupported reflection request');
+    // google-protobuf loops forever on the first of these inputs.
     for (const endless of [[0x0b], [0x0b, 0x08, 0x01], Array(10_000).fill(0x0b), [0x0c]]) {
       const response = await rawCall(port.address, { ':path': path }, grpcMessage(Buffer.from(endless)));
       expect(response.grpcStatus).toBe('3');

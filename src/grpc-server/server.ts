@@ -1,7 +1,7 @@
 /**
- * The client port: all services, health and reflection. Kindred has a listener of its own, because grpc-js limits neither the
- * number of connections nor how long one may stay silent before its first byte. `src/http2` or Node speaks HTTP/2. Plain unary
- * calls go straight to their handlers (`unary-call.ts`), and everything else goes through grpc-js.
+ * The client port, including health and reflection. Kindred runs its own listener, because grpc-js limits neither the number of
+ * connections nor the wait for their first byte. HTTP/2 comes from `src/http2` or node:http2. Plain unary calls go straight to
+ * their handlers (`unary-call.ts`), and all other calls go through grpc-js.
  */
 
 import { createServer, type Server as NetServer, type Socket } from 'node:net';
@@ -37,7 +37,7 @@ export interface ServerOptions
     >,
     Pick<ListenConfig, 'http2'> {
   readonly host: string;
-  /** 0: any free port. */
+  /** Use 0 for any free port. */
   readonly port: number;
 }
 
@@ -45,37 +45,35 @@ export interface ServerDependencies extends HandlerDependencies {
   readonly services: readonly Service[];
   /** The encoded FileDescriptorSet for reflection. */
   readonly descriptors: Uint8Array;
-  /** Decides which connections may enter. Without it the port takes plain text from everybody. */
+  /** Authenticates new connections. If unset, the port accepts plaintext from any client. */
   readonly gate?: Pick<Gate, 'admit'> | undefined;
 }
 
-/** The running client port. */
 export interface ClientServer {
-  /** The port in use. */
   readonly port: number;
   readonly requestsInFlight: number;
   readonly bytesInFlight: number;
   readonly connections: number;
   /**
-   * Accepts no new work (health: NOT_SERVING; calls: UNAVAILABLE + NODE_DRAINING). Resolves when everything that was accepted has
-   * been answered (true), or after `boundMs` (false). The port stays open, so that clients learn why they are refused.
+   * Stops accepting work: health reports NOT_SERVING, and calls fail with UNAVAILABLE and NODE_DRAINING. Resolves to true when all
+   * accepted calls have finished, or to false after `boundMs`. The port stays open, so that clients can see why they are rejected.
    */
   drain(boundMs: number): Promise<boolean>;
-  /** Closes the port and all connections. Calls in flight are cut off, so drain first. */
+  /** Closes the port and all connections. This aborts in-flight calls, so drain first. */
   close(): Promise<void>;
 }
 
-/** A connection that has sent nothing for this long after it was opened is closed. */
+/** The time limit for a new connection to send its first byte. */
 const silentMsMax = 10_000;
 /**
- * Refused clients are asked to leave before the gate cuts their connections. Otherwise the outcome of a write on its way would be
- * unknown.
+ * Rejected clients get a GOAWAY before the gate closes their connections. Otherwise an in-flight write would have an unknown
+ * outcome.
  */
 const rejectedAgeMs = 2_000;
-/** Answers on their way have this long before connections are cut. */
+/** The grace period for in-flight responses before connections are closed. */
 const goodbyeMs = 1_000;
 
-/** Opens the client port. Rejects when the address cannot be bound. */
+/** Opens the client port. Rejects if the address can't be bound. */
 export async function startServer(
   dependencies: ServerDependencies,
   options: ServerOptions,
@@ -127,7 +125,7 @@ export async function startServer(
   const sockets = new Set<Socket>();
   const listener = createServer({ noDelay: true }, (socket) => {
     sockets.add(socket);
-    // HTTP/2 has a listener of its own and cleans up.
+    // The HTTP/2 layer has its own error listener, which cleans up.
     socket.on('error', () => socket.destroy());
     const silence = env.timers.after(silentMsMax, () => {
       if (socket.bytesRead === 0) socket.destroy();
@@ -174,8 +172,8 @@ export async function startServer(
     async close() {
       parts.rules.startDraining();
       health.close();
-      // Resolves when the last connection is gone. tryShutdown cannot be used for this: in this version of Node, sessions count
-      // as closed as soon as they are asked to close, while answers are still on their way.
+      // Resolves when the last connection has closed. tryShutdown doesn't work for this: in this version of Node, a session counts
+      // as closed as soon as it starts closing, while responses are still in flight.
       const closed = new Promise<void>((resolve) => listener.close(() => resolve()));
       carrier.shutdown();
       own.shutdown();
@@ -187,17 +185,17 @@ export async function startServer(
         });
       });
       grpc.forceShutdown();
-      // Without channelz, grpc-js does not know its sessions and closes none of them.
+      // Without channelz, grpc-js doesn't track its sessions and can't close them.
       for (const socket of sockets) socket.destroy();
       await closed;
     },
   };
 }
 
-/** Speaks HTTP/2 on the connections that were let in. */
+/** The HTTP/2 implementation that serves admitted connections. */
 interface Carrier {
   accept(socket: Socket): void;
-  /** Ends every connection when its calls are done. */
+  /** Closes each connection after its calls finish. */
   shutdown(): void;
 }
 
@@ -232,14 +230,17 @@ function listen(listener: NetServer, options: ServerOptions): Promise<void> {
     listener.once('error', reject);
     listener.listen({ host: options.host, port: options.port }, () => {
       listener.off('error', reject);
-      // One connection could not be accepted for lack of memory or file descriptors. The next one may succeed.
+      // An accept failed for lack of memory or file descriptors. The next one may succeed.
       listener.on('error', () => {});
       resolve();
     });
   });
 }
 
-/** Handlers decode requests after they have been admitted, and they return encoded answers, so that both can be counted. */
+/**
+ * Passes messages through. Handlers decode requests after admission and encode their own responses, so that both sizes can be
+ * counted.
+ */
 function asItIs(bytes: Buffer): Buffer {
   return bytes;
 }

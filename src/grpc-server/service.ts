@@ -1,6 +1,6 @@
 /**
- * How to write a service for the client port: typed handlers for a generated definition. A handler gets a decoded request and a
- * call, and resolves with the answer or throws OperationError or StatusError. It knows nothing about HTTP/2.
+ * Typed handlers for generated service definitions. A handler receives a decoded request and a call. It returns the response, or
+ * throws OperationError or StatusError. Handlers are independent of HTTP/2.
  */
 
 import type { CallerRights } from '../core/access/caller-rights.ts';
@@ -17,7 +17,7 @@ export interface MessageType<T> {
 /** A generated method definition (ts-proto `generic-definitions`). */
 export interface MethodDefinition {
   readonly name: string;
-  // biome-ignore lint/suspicious/noExplicitAny: the handler types below take the message types out again
+  // biome-ignore lint/suspicious/noExplicitAny: the handler types below recover the message types
   readonly requestType: MessageType<any>;
   readonly requestStream: boolean;
   // biome-ignore lint/suspicious/noExplicitAny: as above
@@ -25,72 +25,64 @@ export interface MethodDefinition {
   readonly responseStream: boolean;
 }
 
-/** A generated service definition. */
 export interface ServiceDefinition {
   readonly fullName: string;
   readonly methods: Readonly<Record<string, MethodDefinition>>;
 }
 
-/** One call, as far as a handler needs to know it. */
 export interface Call {
-  /** `Get`: the method's name in the proto file. */
+  /** The method's name in the proto file, such as `Get`. */
   readonly method: string;
   /** Monotonic milliseconds. */
   readonly arrivedMs: number;
-  /**
-   * Monotonic milliseconds at which the answer must leave: the client's deadline, cut to the limit, minus the time for the way
-   * back.
-   */
+  /** The monotonic time by which the response must be sent: the client's capped deadline minus the delivery margin. */
   readonly deadlineMs: number;
-  /** Encoded length of the request; 0 on a stream of requests. */
+  /** The encoded size of the request, or 0 for a request stream. */
   readonly requestBytes: number;
-  /** The client's gRPC library says that it has sent this call before, by itself. */
+  /** True if the client's gRPC library marked this call as an automatic retry. */
   readonly isRetry: boolean;
-  /** Nobody waits for the answer any more. */
+  /** True if the client has stopped waiting for the response. */
   readonly cancelled: boolean;
-  /** The caller. `undefined`: it has shown no certificate. */
+  /** Undefined if the client presented no certificate. */
   readonly caller: Caller | undefined;
-  /** The address of the client's machine. `undefined`: the connection is gone. */
+  /** The client's address, or undefined if the connection is closed. */
   readonly address: string | undefined;
-  /** What the caller may do. `undefined`: everything, because no permissions were set up. */
+  /** Undefined if access control is not configured, in which case everything is allowed. */
   readonly rights: CallerRights | undefined;
 }
 
-/** A call with a stream of answers. */
+/** A server-streaming call. */
 export interface StreamingCall<Response> extends Call {
-  /** Sends one answer. If the client reads slowly, this returns a promise that resolves when the next answer may be sent. */
+  /** Sends a response. Under backpressure, returns a promise that resolves when the next response may be sent. */
   send(response: Response): Promise<void> | undefined;
-  /**
-   * Whether there is room for another answer, besides those that the client has not taken and `pending` answers that are being
-   * made.
-   */
+  /** Returns true if another response fits, in addition to the unread responses and the `pending` ones still being produced. */
   hasRoomFor(pending: number): boolean;
-  /** Calls back once when the client is gone or its deadline has passed. For a watch, also when the node ends it. */
+  /** Calls back once when the client disconnects, its deadline passes, or the node ends a watch. */
   onCancel(cancelled: () => void): void;
 }
 
-/** A call with streams in both directions. Nothing is read before `resume`. */
+/** A bidirectional streaming call. No messages are read until `resume` is called. */
 export interface DuplexCall<Request, Response> extends Call {
-  /** Receives all events of the stream. Must be called once, before anything else. */
+  /** Registers the listener. Must be called once, before any other method. */
   listen(listener: DuplexListener<Request>): void;
   pause(): void;
   resume(): void;
-  /** Sends one message. False: stop until `drained`. */
+  /** Sends a message. If this returns false, stop sending until `drained`. */
   send(response: Response): boolean;
-  /** Ends the call with OK after everything that was sent. */
+  /** Ends the call with OK after all queued messages. */
   end(): void;
-  /** Ends the call with a failure after everything that was sent. */
+  /** Ends the call with a failure after all queued messages. */
   fail(item: ItemStatus): void;
 }
 
 export interface DuplexListener<Request> {
   message(request: Request, bytes: number): void;
-  /** The client will send nothing more. */
+  /** Called when the client has finished sending. */
   halfClosed(): void;
-  /** The client is gone, or its deadline has passed. Nothing more can be sent. */
+  /** Called when the client disconnects or its deadline passes. Nothing more can be sent. */
   cancelled(): void;
   drained(): void;
-  /** The node shuts down, or the connection is old: answer what was accepted, then end. */
+  /** Called when the node drains or the connection reaches its maximum age. Finish the accepted operations, then end the call. */
   shutdown(): void;
 }
 
@@ -103,36 +95,33 @@ type HandlerOf<M extends MethodDefinition> = M['requestStream'] extends true
     ? (request: RequestOf<M>, call: StreamingCall<ResponseOf<M>>) => Promise<void>
     : (request: RequestOf<M>, call: Call) => Promise<ResponseOf<M>>;
 
-/** A handler for every method of a definition. */
 export type Handlers<D extends ServiceDefinition> = {
   readonly [M in keyof D['methods']]: HandlerOf<D['methods'][M]>;
 };
 
-/** What each method demands of its callers. The compiler refuses a service that leaves a method out. */
+/** The permission that each method requires. Omitting a method is a compile error. */
 export type Permissions<D extends ServiceDefinition> = {
   readonly [M in keyof D['methods']]: Permission<RequestOf<D['methods'][M]>>;
 };
 
-/** A service, ready to be served. */
 export interface Service {
   readonly definition: ServiceDefinition;
-  // biome-ignore lint/suspicious/noExplicitAny: checked where the service was made, by `service`
+  // biome-ignore lint/suspicious/noExplicitAny: checked by `service`
   readonly handlers: Readonly<Record<string, any>>;
-  /** By the names of the methods. */
   // biome-ignore lint/suspicious/noExplicitAny: as above
   readonly permissions: Readonly<Record<string, Permission<any>>>;
-  /** Methods that write. Their failures say what became of the write. */
+  /** The methods that write. Their failures include a write outcome. */
   readonly writes: ReadonlySet<string>;
   /**
-   * Methods with a stream of answers that goes on until the client ends it. They do not count as work, have no maximum deadline,
-   * and end with UNAVAILABLE when the node drains or their connection is old. Names as in the proto file.
+   * The proto names of methods that stream until the client cancels. They bypass admission control and have no maximum deadline.
+   * They end with UNAVAILABLE when the node drains or their connection reaches its maximum age.
    */
   readonly watches: ReadonlySet<string>;
-  /** Answered even while the node drains, and not counted as work. */
+  /** True if the service bypasses admission control and keeps responding while the node drains. */
   readonly alwaysOn: boolean;
 }
 
-/** Combines a definition with its handlers. `writes` and `watches` are names as in the proto file. */
+/** Combines a definition with its handlers. `writes` and `watches` use the method names from the proto file. */
 export function service<D extends ServiceDefinition>(
   definition: D,
   handlers: Handlers<D>,

@@ -1,4 +1,4 @@
-/** The codes of gRPC by name (https://github.com/grpc/grpc/blob/master/doc/statuscodes.md). */
+/** The names of the gRPC status codes (https://github.com/grpc/grpc/blob/master/doc/statuscodes.md). */
 
 const names = [
   'OK',
@@ -20,9 +20,7 @@ const names = [
   'UNAUTHENTICATED',
 ] as const;
 
-/**
- * The name of `code`, which is also the label of metrics: `OK`, `UNAVAILABLE`. A number that gRPC does not know stays a number.
- */
+/** Returns the name of a code, such as `UNAVAILABLE`, or its number if it is unknown. The result is also used as a metric label. */
 export function codeText(code: number): string {
   return names[code] ?? String(code);
 }

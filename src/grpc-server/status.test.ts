@@ -30,7 +30,7 @@ const writeWithId: Attempt = { ...write, hasRequestId: true };
 const counts = { required: 2, alive: 3, answered: 1, failures: [] } as const;
 const problem = 'it is so';
 
-/** Every failure that there is, with each outcome that it can have. The type checks that no kind is forgotten. */
+/** Every failure, with each possible outcome. The type ensures that no kind is missing. */
 const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonly kind: K })[] } = {
   invalid: (
     ['invalid-request', 'context-invalid', 'resume-invalid', 'too-large', 'request-id-reused'] as const
@@ -95,7 +95,7 @@ const all: readonly Failure[] = [
   { kind: 'invalid', reason: 'too-large', field: 'metadata', problem },
 ];
 
-test('UNAVAILABLE is never said of what may have been applied', () => {
+test('never returns UNAVAILABLE for a write that may have been applied', () => {
   for (const failure of all) {
     for (const attempt of [write, writeWithId]) {
       const { code, detail } = itemStatusOf(failure, attempt);
@@ -106,7 +106,7 @@ test('UNAVAILABLE is never said of what may have been applied', () => {
   }
 });
 
-test('safe to retry: reads, what was not applied, and unknown writes with a request id', () => {
+test('reads, unapplied writes and writes with a request ID are safe to retry', () => {
   for (const failure of all) {
     expect(itemStatusOf(failure, read).detail).toMatchObject({ safeToRetry: true, writeOutcome: 0 });
     expect(itemStatusOf(failure, writeWithId).detail?.safeToRetry).toBe(true);
@@ -115,13 +115,13 @@ test('safe to retry: reads, what was not applied, and unknown writes with a requ
   }
 });
 
-test('GetWriteOutcome is named only where it can find the write', () => {
+test('suggests GetWriteOutcome only if it can find the write', () => {
   const failure = { kind: 'quorum-timeout', outcome: 'unknown', ...counts } as const;
-  expect(itemStatusOf(failure, writeWithId).message).toMatch(/the same request_id, or ask GetWriteOutcome$/);
+  expect(itemStatusOf(failure, writeWithId).message).toMatch(/the same request_id, or call GetWriteOutcome$/);
   expect(itemStatusOf({ ...failure, isIdKept: false }, writeWithId).message).toMatch(/the same request_id$/);
 });
 
-test('every failure of a write that the gRPC library sent before leaves its outcome unknown', () => {
+test('every failure of an automatically retried write has an unknown outcome', () => {
   const encodeContext = (): Uint8Array => Buffer.from('token');
   for (const failure of all) {
     for (const hasRequestId of [false, true]) {
@@ -130,7 +130,7 @@ test('every failure of a write that the gRPC library sent before leaves its outc
       const item = itemStatusOf(failure, retry);
       expect([status.ABORTED, status.DEADLINE_EXCEEDED], failure.kind).toContain(item.code);
       if (failure.kind === 'change-refused' && failure.cause === 'unreachable') {
-        // What to do then is not to write a key again, and the refusal says it.
+        // This failure carries its own advice, because rewriting a key doesn't apply.
         expect(item.message).toBe(problem);
       } else if (failure.kind === 'retried-without-id')
         expect(item.message).toMatch(/Set options.request_id/);
@@ -139,9 +139,9 @@ test('every failure of a write that the gRPC library sent before leaves its outc
         expect(item.message).toMatch(/read the key/);
       else expect(item.message).toMatch(hasRequestId ? /the same request_id/ : /give writes a request_id/);
       const known = { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN, safeToRetry: hasRequestId };
-      // Why this attempt did nothing, and what the key holds, is worth knowing all the same.
+      // The detail still reports why this attempt failed and what the key holds.
       expect(item.detail, failure.kind).toEqual({ ...first.detail, ...known });
-      // Another node carried this attempt out, and says what it knows: nothing of the first.
+      // A status from another node covers only this attempt, not the first.
       const passedOn = itemStatusOfError(new StatusError(first), retry, () => 'incident');
       expect(passedOn.detail).toEqual({ ...first.detail, ...known });
       expect(itemStatusOfError(new StatusError(item), retry, () => 'incident')).toBe(item);
@@ -150,7 +150,7 @@ test('every failure of a write that the gRPC library sent before leaves its outc
   }
 });
 
-test('a record that would be too large is the same in a batch', () => {
+test('an oversized record gets the same status in a batch', () => {
   for (const field of ['record', 'mutations[3].put.record']) {
     expect(itemStatusOf({ kind: 'invalid', reason: 'too-large', field, problem }, write).code).toBe(
       status.RESOURCE_EXHAUSTED,
@@ -158,7 +158,7 @@ test('a record that would be too large is the same in a batch', () => {
   }
 });
 
-test('the numbers, the replicas and the context are passed on', () => {
+test('the detail includes the counts, the replica failures and the context', () => {
   const encodeContext = (): Uint8Array => Buffer.from('token');
   const timeout = itemStatusOf(
     {
@@ -189,7 +189,7 @@ test('the numbers, the replicas and the context are passed on', () => {
   }
 });
 
-test('a status survives the way to the client', () => {
+test('a status round-trips through the trailer', () => {
   const item = itemStatusOf({ kind: 'overloaded', retryAfterMs: 1500, problem }, write);
   const { code, details, metadata } = grpcStatusOf(item);
   expect([code, details]).toEqual([status.RESOURCE_EXHAUSTED, item.message]);
@@ -199,7 +199,7 @@ test('a status survives the way to the client', () => {
   expect(errorDetailOf(Buffer.from('not a status'))).toBeUndefined();
 });
 
-test('a gRPC library is told which failures a repetition cannot help', () => {
+test('forbids automatic retries of permanent failures', () => {
   const pushback = (failure: Failure, attempt: Attempt): string | undefined =>
     grpcStatusOf(itemStatusOf(failure, attempt)).metadata.get(pushbackTrailer)[0] as string | undefined;
   const forbidden = (attempt: Attempt): string[] => [
@@ -218,18 +218,18 @@ test('a gRPC library is told which failures a repetition cannot help', () => {
   const byCaller = ['unauthenticated', 'permission-denied'];
   expect(new Set(forbidden(read))).toEqual(new Set([...always, ...byKey, ...byCaller]));
   expect(new Set(forbidden(writeWithId))).toEqual(new Set([...always, ...byKey, ...byCaller]));
-  // An earlier attempt may have made the version that this one met.
+  // An earlier attempt may have written the version that this attempt ran into.
   expect(new Set(forbidden({ ...writeWithId, isRetry: true }))).toEqual(new Set(always));
   expect(pushback({ kind: 'retried-without-id' }, { ...write, isRetry: true })).toBe('-1');
   expect(pushback({ kind: 'quorum-timeout', outcome: 'unknown', ...counts }, write)).toBe('-1');
 });
 
-test('text that is not well-formed does not spoil the status', () => {
+test('a lone surrogate does not corrupt the status', () => {
   const { details } = grpcStatusOf({ code: 3, message: 'a \ud800 b', detail: undefined });
   expect(() => encodeURI(details)).not.toThrow();
 });
 
-test('what is no failure of the contract is INTERNAL, told only by its id', () => {
+test('an unexpected error becomes INTERNAL and exposes only its incident ID', () => {
   const seen: unknown[] = [];
   const report = (error: unknown): string => {
     seen.push(error);
@@ -251,14 +251,14 @@ test('what is no failure of the contract is INTERNAL, told only by its id', () =
   expect(seen).toHaveLength(2);
 });
 
-/** The table of `docs/reference/errors.md`: code, reason, outcome of a write. */
+/** Formats a row of the table in `docs/reference/errors.md`: the code, the reason and the write outcome. */
 function rowsOf(failure: Failure): string {
   const { code, detail } = itemStatusOf(failure, write);
   const outcome = detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_UNKNOWN ? 'UNKNOWN' : 'NOT_APPLIED';
   return `${codeText(code)} | ${reasonText(detail?.reason ?? 0) || '-'} | ${outcome}`;
 }
 
-test('docs/reference/errors.md says of every failure what the code does, and knows every reason', () => {
+test('docs/reference/errors.md matches every failure and lists every reason', () => {
   const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
   const cells = page
     .split('\n')

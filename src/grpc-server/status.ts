@@ -1,9 +1,8 @@
 /**
- * The error contract: the gRPC status and the ErrorDetail of each failure. `failure-status.ts` has the table, and
- * `docs/reference/errors.md` is the same table for users.
+ * Builds the gRPC status and ErrorDetail for each failure, using the table in `failure-status.ts`.
  *
- * Service configurations, proxies and people retry UNAVAILABLE, so it is used only if nothing was applied. If something may have
- * been applied, the code is DEADLINE_EXCEEDED or ABORTED (INTERNAL for a defect).
+ * Service configs, proxies and users all retry UNAVAILABLE, so that code is used only if nothing was applied. If a write may have
+ * been applied, the code is DEADLINE_EXCEEDED or ABORTED, or INTERNAL for a bug.
  */
 
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
@@ -20,19 +19,18 @@ import { boundedMessage } from './bounded-message.ts';
 import { advice, type FailedOperation, failureStatusOf } from './failure-status.ts';
 import { durationOfMs } from './protobuf-time.ts';
 
-/** The operation that failed, as far as its status depends on it. */
 export interface Attempt extends FailedOperation {
-  /** The client's gRPC library had sent the operation before, by itself. What the earlier attempt did is not known. */
+  /** True if the client's gRPC library retried the operation automatically. The outcome of the earlier attempt is unknown. */
   readonly isRetry: boolean;
-  /** The failure ends a stream. Other operations on it may have been applied, but the client will not get their results. */
+  /** True if the failure ends a stream. Other operations on it may have been applied, but the client won't get their results. */
   readonly endsOthers?: boolean;
-  /** The version of the layout in use. 0: the failure has nothing to do with the layout. */
+  /** The current cluster map version, or 0 if it is irrelevant to the failure. */
   readonly layoutVersion: number;
-  /** Makes a token for what the key holds, for failures that the client can resolve. */
+  /** Encodes the context of the key's record, for failures that the client can resolve. */
   readonly encodeContext: ((record: VersionedRecord | undefined) => Uint8Array) | undefined;
 }
 
-/** A failure in its final form, on its way through a service to the client. */
+/** A failure that has already been converted to a status. */
 export class StatusError extends Error {
   override readonly name = 'StatusError';
   readonly item: ItemStatus;
@@ -42,20 +40,19 @@ export class StatusError extends Error {
   }
 }
 
-/** The status of a failure for one operation. */
 export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
   const own = ownStatusOf(failure, attempt);
-  // Bytes that are no valid message are refused by every node, so the earlier attempts were refused too.
+  // Every node rejects a malformed message, so the earlier attempts were rejected too.
   const isUnreadable = failure.kind === 'invalid' && failure.field === 'message';
   return withDoubt(own, isUnreadable ? { ...attempt, isRetry: false } : attempt);
 }
 
 /**
- * A gRPC library that repeats a call tells its user only about the last attempt. So the outcome of a repeated write is unknown
- * even if this attempt certainly did nothing. An earlier attempt may have reached a node that was not draining or full, or that
- * has another configuration. Or it may have made the very version that this attempt met (KEY_EXISTS, CONFLICT). A replica that
- * does not know the request id proves nothing, because it may not have received the write yet. Likewise, the status of a stream
- * is all that its client learns about operations without a result.
+ * Changes a NOT_APPLIED outcome to UNKNOWN for an automatic retry, because a gRPC library reports only the last attempt to its
+ * caller. An earlier attempt may have reached a node that was not draining or full, or that is configured differently. It may even
+ * have written the version that this attempt ran into (KEY_EXISTS, CONFLICT). A replica that hasn't seen the request ID proves
+ * nothing, because the write may still be in flight. Likewise, a stream's status is all that the client learns about operations
+ * without a result.
  */
 function withDoubt(item: ItemStatus, attempt: Attempt): ItemStatus {
   const { code, message, detail } = item;
@@ -65,8 +62,8 @@ function withDoubt(item: ItemStatus, attempt: Attempt): ItemStatus {
   return {
     code: code === status.DEADLINE_EXCEEDED ? code : status.ABORTED,
     message: isRetry
-      ? `your gRPC client sent this write again by itself, and this attempt did nothing: ${message}. Of all its attempts: ${advice('unknown', attempt)}`
-      : `${message}. This ended the stream, and operations on it that have no result may have been applied: send those with a request_id again, and read the keys of the others`,
+      ? `your gRPC client retried this write automatically, and the retry was not applied: ${message}. The outcome of the earlier attempts is unknown. ${advice('unknown', attempt)}`
+      : `${message}. This error ended the stream, and operations without a result may have been applied: retry those that have a request_id, and read the keys of the rest`,
     detail: {
       ...detail,
       writeOutcome: WireOutcome.WRITE_OUTCOME_UNKNOWN,
@@ -75,17 +72,14 @@ function withDoubt(item: ItemStatus, attempt: Attempt): ItemStatus {
   };
 }
 
-/**
- * The status of a request that was not read, because it is longer than any message may be or breaks a rule of gRPC. `code` and
- * `message` are those of grpc-js.
- */
+/** Returns the status of a request that is too large or violates the gRPC protocol. `code` and `message` come from grpc-js. */
 export function itemStatusOfUnread(code: status, message: string, attempt: Attempt): ItemStatus {
   const reason = code === status.RESOURCE_EXHAUSTED ? 'too-large' : 'invalid-request';
   const own = ownStatusOf({ kind: 'invalid', reason, field: 'message', problem: message }, attempt);
   return withDoubt({ ...own, code, message }, attempt);
 }
 
-/** The status of this attempt, as if there were no other. */
+/** Returns the status of this attempt alone, ignoring earlier attempts. */
 function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
   const told = failureStatusOf(failure, attempt);
   const isWrite = attempt.kind === 'write';
@@ -136,22 +130,22 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'wrong-layout': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
 };
 
-/** Logs what went wrong, and returns the id that the client is told instead. */
+/** Logs an internal error, and returns the incident ID that the client gets in its place. */
 export type ReportIncident = (error: unknown) => string;
 
-/** The status for any thrown error. An error that is not part of the contract is a defect, and its text stays in the log. */
+/** Returns the status for any thrown error. An unexpected error is a bug, and its text appears only in the log. */
 export function itemStatusOfError(
   error: unknown,
   attempt: Attempt,
   reportIncident: ReportIncident,
 ): ItemStatus {
-  // Another node carried out this attempt and does not know about the earlier ones.
+  // The node that executed this attempt is unaware of the earlier attempts.
   if (error instanceof StatusError) return withDoubt(error.item, attempt);
   if (error instanceof OperationError) return itemStatusOf(error.failure, attempt);
   const unknown = attempt.kind === 'write';
   return {
     code: status.INTERNAL,
-    message: `internal error ${reportIncident(error)}: the log of the node says more under this id`,
+    message: `internal error ${reportIncident(error)}: search the node's log for this ID to see the details`,
     detail: {
       reason: ErrorReason.ERROR_REASON_UNSPECIFIED,
       writeOutcome: unknown ? WireOutcome.WRITE_OUTCOME_UNKNOWN : WireOutcome.WRITE_OUTCOME_UNSPECIFIED,
@@ -170,19 +164,15 @@ export function itemStatusOfError(
 
 /** The trailer that carries the detail, as google.rpc.Status. */
 export const detailsTrailer = 'grpc-status-details-bin';
-/**
- * The trailer that tells a gRPC library with a retry policy how long to wait before it repeats the call, in milliseconds. A negative
- * number forbids it to repeat the call (gRFC A6).
- */
+/** The trailer that sets a gRPC library's retry delay in milliseconds. A negative value forbids the retry (gRFC A6). */
 export const pushbackTrailer = 'grpc-retry-pushback-ms';
-/** Forbids the library to repeat the call. */
 export const neverRepeat = '-1';
 
 const errorDetailType = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
 /**
- * What grpc-js sends at the end of a call that failed. `isRepeatable` is false for a call that the server does not begin again when a
- * gRPC library repeats it: a write without a request id.
+ * Returns the grpc-js status of a failed call. `isRepeatable` is false for a write without a request ID, whose automatic retry the
+ * server would reject.
  */
 export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObject {
   const metadata = new Metadata();
@@ -201,20 +191,20 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
   return { code, details, metadata };
 }
 
-/** `undefined`: the library decides when to repeat the call. */
+/** Returns undefined to leave the retry delay to the library. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
   if (!safeToRetry || finalReasons.has(reason)) return neverRepeat;
-  // What this attempt found in the key may be the result of an earlier attempt. A replica that knows the request id then gives
-  // the same answer as before.
+  // This attempt may have run into the result of an earlier attempt. In that case, a replica that has seen the request ID returns
+  // the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
   if (keyReasons.has(reason) && !inDoubt) return neverRepeat;
   if (retryAfter === undefined) return undefined;
   return String(Math.ceil(retryAfter.seconds * 1000 + retryAfter.nanos / 1_000_000));
 }
 
-/** The same holds for these until somebody changes the caller's credentials or permissions. */
+/** Retrying these codes is pointless until the caller's credentials or permissions change. */
 const finalCodes: ReadonlySet<number> = new Set([status.UNAUTHENTICATED, status.PERMISSION_DENIED]);
-/** Every node refuses the same request in the same way again. */
+/** Every node would reject a retry for the same reason. */
 const finalReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_INVALID_REQUEST,
   ErrorReason.ERROR_REASON_CONTEXT_INVALID,
@@ -226,7 +216,7 @@ const finalReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_NOT_READY,
   ErrorReason.ERROR_REASON_RESUME_INVALID,
 ]);
-/** What the key holds forbids the request until somebody changes the key. */
+/** The key's current state blocks the request until the key is changed. */
 const keyReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_CONFLICT,
   ErrorReason.ERROR_REASON_KEY_EXISTS,
@@ -235,8 +225,8 @@ const keyReasons: ReadonlySet<ErrorReason> = new Set([
 ]);
 
 /**
- * The client's side: reads the ErrorDetail in the trailer `grpc-status-details-bin`. `undefined`: there is none, so the status
- * comes from gRPC itself or from a proxy, and the outcome of a write is unknown.
+ * Decodes the ErrorDetail from the `grpc-status-details-bin` trailer, for clients. Returns undefined if there is none. In that case
+ * the status came from gRPC itself or from a proxy, and the outcome of a write is unknown.
  */
 export function errorDetailOf(trailer: Uint8Array | undefined): ErrorDetail | undefined {
   if (trailer === undefined) return undefined;
@@ -244,11 +234,11 @@ export function errorDetailOf(trailer: Uint8Array | undefined): ErrorDetail | un
     const packed = Status.decode(trailer).details.find((any) => any.typeUrl === errorDetailType);
     return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
   } catch {
-    return undefined; // made by somebody else
+    return undefined; // The trailer didn't come from Kindred.
   }
 }
 
-/** `QUORUM_TIMEOUT` for the reason of a detail, and an empty text for none. This is the `reason` label of metrics. */
+/** Returns the `reason` metric label, such as `QUORUM_TIMEOUT`, or an empty string if the reason is unspecified. */
 export function reasonText(reason: ErrorReason): string {
   return reasonNames.get(reason) ?? '';
 }

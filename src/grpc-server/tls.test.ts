@@ -1,4 +1,4 @@
-/** The client port over TLS, with real clients: who gets in, and what the others are told. */
+/** Tests which real clients the TLS client port admits, and which errors the rest get. */
 
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net';
@@ -41,7 +41,7 @@ async function start(
   return port;
 }
 
-/** A client that trusts the authority, or whatever `ca` says, and shows `shown`. */
+/** Creates a client that trusts `ca` and presents the certificate `shown`. */
 function client(port: ClientPort, shown?: KeyPair, ca = authority.certificate): Clients {
   const credentials = ChannelCredentials.createSsl(
     Buffer.from(ca),
@@ -69,7 +69,7 @@ async function rejection({ keyValue }: Clients): Promise<string> {
   return read.details;
 }
 
-test.each(['own', 'node'] as const)('HTTP/2 by %s: calls, streams, and who calls', async (http2) => {
+test.each(['own', 'node'] as const)('%s HTTP/2: serves calls and streams, and identifies the caller', async (http2) => {
   const callers = new Set<string>();
   const onCall = ({ method, caller }: Call): void => {
     callers.add(`${method} by ${caller?.bearer?.name}`);
@@ -96,7 +96,7 @@ test.each(['own', 'node'] as const)('HTTP/2 by %s: calls, streams, and who calls
   ]);
 });
 
-test('plain text is refused with the reason, also by node:http2', async () => {
+test('rejects plaintext with an explanation, also on node:http2', async () => {
   for (const http2 of ['own', 'node'] as const) {
     const port = await start({}, { http2 });
     const plain = clientsOf(port.address);
@@ -108,7 +108,7 @@ test('plain text is refused with the reason, also by node:http2', async () => {
   }
 });
 
-test('while clients move, both are served', async () => {
+test('serves both plaintext and TLS during a migration', async () => {
   const port = await start({ tls: 'optional' });
   const plain = clientsOf(port.address);
   cleanups.push(() => plain.channel.close());
@@ -116,7 +116,7 @@ test('while clients move, both are served', async () => {
   await works(client(port));
 });
 
-test('a client certificate is asked for, and checked wherever one is shown', async () => {
+test('requests a client certificate, and verifies any that is presented', async () => {
   const expired = await authority.issue('client', 'bob', { from: -10, until: -1 });
   const early = await authority.issue('client', 'bob', { from: 1, until: 2 });
   const foreign = await stranger.issue('client', 'eve');
@@ -140,7 +140,7 @@ test('a client certificate is asked for, and checked wherever one is shown', asy
   }
 });
 
-test('versions, protocol, and no session that outlives its certificate', async () => {
+test('enforces the TLS version and protocol, and no session outlives its certificate', async () => {
   const port = await start({ certificates: 'required' });
   const options = {
     port: port.server.port,
@@ -167,7 +167,7 @@ test('versions, protocol, and no session that outlives its certificate', async (
   await expect(open({ ALPNProtocols: ['http/1.1'] })).rejects.toThrow(/no application protocol/i);
 });
 
-test('unfinished handshakes have a limit and a time, and keep nobody out', async () => {
+test('incomplete handshakes are limited, time out, and do not block other clients', async () => {
   const port = await start({ handshakesMax: 4, handshakeMsMax: 300 });
   const idle = await Promise.all(
     Array.from({ length: 12 }, async (): Promise<Socket> => {
@@ -175,7 +175,7 @@ test('unfinished handshakes have a limit and a time, and keep nobody out', async
       cleanups.push(() => socket.destroy());
       socket.on('error', () => {});
       await new Promise((resolve) => socket.once('connect', resolve));
-      // The first bytes of a handshake that never goes on.
+      // Start a handshake and never finish it.
       socket.write(Buffer.from([22, 3, 1, 0, 200, 1]));
       return socket;
     }),
@@ -188,7 +188,7 @@ test('unfinished handshakes have a limit and a time, and keep nobody out', async
   await works(client(port));
 });
 
-test('refused connections have a limit and a time, and keep nobody out', async () => {
+test('rejected connections are limited, time out, and do not block other clients', async () => {
   const port = await start({ certificates: 'required', handshakesMax: 4, handshakeMsMax: 500 });
   const strangers: Clients[] = [];
   for (let count = 0; count < 6; count++) {
@@ -200,11 +200,11 @@ test('refused connections have a limit and a time, and keep nobody out', async (
   }
   await works(client(port, alice));
   await expect.poll(() => port.server.connections).toBe(1);
-  // Those who ask again hear it again.
+  // A second call gets the same error.
   expect(await rejection(strangers[0] as Clients)).toMatch(/asks for a certificate/);
 });
 
-test('a refused connection is not cut before the client was asked to leave', async () => {
+test('sends GOAWAY before closing a rejected connection', async () => {
   const port = await start();
   const session = connectHttp2(`http://${port.address}`);
   cleanups.push(() => session.destroy());
@@ -213,7 +213,7 @@ test('a refused connection is not cut before the client was asked to leave', asy
   await expect.poll(() => port.server.connections).toBe(0);
 });
 
-test('a handshake may come in pieces', async () => {
+test('accepts a fragmented handshake', async () => {
   const port = await start();
   const proxy = createServer((from) => {
     const to = connectTcp({ port: port.server.port, host: '127.0.0.1', noDelay: true });
@@ -242,7 +242,7 @@ test('a handshake may come in pieces', async () => {
   await new Promise((resolve, reject) => session.once('remoteSettings', resolve).once('error', reject));
 });
 
-test('whoever connects and says nothing leaves no trace', async () => {
+test('a silent connection leaves no trace', async () => {
   const port = await start();
   for (let probes = 0; probes < 3; probes++) {
     const socket = connectTcp(port.server.port, '127.0.0.1', () => socket.end());
@@ -252,7 +252,7 @@ test('whoever connects and says nothing leaves no trace', async () => {
   expect(port.refused).toEqual([]);
 });
 
-test('the log says once why handshakes fail, and from where', async () => {
+test('logs the reason and source of failed handshakes once', async () => {
   const port = await start();
   const distrust = (): Promise<Error> =>
     new Promise((resolve) => {
@@ -277,7 +277,7 @@ test('the log says once why handshakes fail, and from where', async () => {
   ]);
 });
 
-test('a new certificate is for new connections, and open ones go on', async () => {
+test('a new certificate applies to new connections, and open connections continue', async () => {
   const port = await start();
   const shown = (session: ClientHttp2Session): string | undefined =>
     (session.socket as TLSSocket).getPeerX509Certificate()?.serialNumber;
@@ -298,7 +298,7 @@ test('a new certificate is for new connections, and open ones go on', async () =
   expect(before.closed).toBe(false);
 });
 
-test('a drained port ends its connections', async () => {
+test('a drained port closes its connections', async () => {
   const port = await start();
   const session = connectHttp2(`https://${port.address}`, { ca: authority.certificate });
   session.on('error', () => {});

@@ -1,6 +1,5 @@
 /**
- * The client's side of an HTTP/2 connection with a single stream. A second stream takes a second connection, so that neither waits for
- * the other.
+ * The client side of an HTTP/2 connection with a single stream. Each stream gets its own connection to avoid head-of-line blocking.
  */
 
 import { Connection, type ConnectionDependencies, type ConnectionOptions } from './connection.ts';
@@ -11,9 +10,9 @@ import { encodeFields, type Field } from './hpack-encoder.ts';
 import { Http2Stream } from './stream.ts';
 
 export interface ClientConnectionDependencies extends ConnectionDependencies {
-  /** The headers of the stream's request. */
+  /** The request headers. */
   readonly request: readonly Field[];
-  /** Told of the headers of the answer, and of its trailers. */
+  /** Called with the response headers, and again with the trailers. */
   readonly onHeaders: (fields: readonly HeaderField[]) => void;
 }
 
@@ -23,7 +22,7 @@ export class ClientConnection extends Connection {
   readonly stream: Http2Stream;
   readonly #onHeaders: ClientConnectionDependencies['onHeaders'];
 
-  /** Sends the request at once, even on a socket that is still connecting. */
+  /** Sends the request immediately, even if the socket is still connecting. */
   constructor(dependencies: ClientConnectionDependencies, options: Omit<ConnectionOptions, 'streamsMax'>) {
     super(dependencies, { ...options, streamsMax: 1 }, 'client');
     this.#onHeaders = dependencies.onHeaders;
@@ -34,20 +33,20 @@ export class ClientConnection extends Connection {
     this.stream.respond(encodeFields(dependencies.request), false);
   }
 
-  /** The stream is over, and there will be no other. */
+  /** Closes the socket immediately, because the only stream has ended. */
   override shutdown(): void {
     this.socket.destroy();
   }
 
-  /** A server that has seen the stream finishes it, and ends the connection afterwards. */
+  /** If the server has accepted the stream, it finishes the stream before closing the connection. */
   protected override goneAway(lastStreamId: number, code: number): void {
     if (code === errorCodes.none && lastStreamId >= streamId) return;
-    this.fault ??= `the other side ended the connection with the HTTP/2 code ${code}`;
+    this.fault ??= `the peer closed the connection with HTTP/2 code ${code}`;
     this.stream.abandon(errorCodes.refusedStream);
   }
 
   protected override headerBlock(block: HeaderBlockHead, bytes: Buffer, start: number, end: number): void {
-    // Decoded even if the stream is gone, because what follows may refer to it.
+    // Decode even if the stream is closed, because later blocks may refer to this one.
     const fields = this.decoder.decode(bytes, start, end);
     const stream = this.streamOf(block.streamId);
     if (stream === undefined) return;

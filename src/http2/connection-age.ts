@@ -1,23 +1,23 @@
-/** Ends a connection that has grown old, so that balancers spread clients again. */
+/** Closes connections that reach their maximum age, so that load balancers can redistribute clients. */
 
 import type { Env, Timer } from '../env/env.ts';
 
 export interface AgeOptions {
-  /** Varied by up to a tenth, so that clients that connected together do not all reconnect together. */
+  /** The maximum age. It is jittered by up to 10%, so that clients don't all reconnect at once. */
   readonly ageMs: number;
-  /** The connection is cut off so long after it has grown old. */
+  /** The time from reaching the maximum age until the connection is forcibly closed. */
   readonly ageGraceMs: number;
 }
 
 export interface AgeingConnection {
-  /** Asks the client to make new calls elsewhere. */
+  /** Asks the client to start new calls on another connection. */
   shutdown(): void;
-  /** Asks streams without a foreseeable end to finish what they have accepted. Their clients go on elsewhere. */
+  /** Asks long-lived streams to finish the work that they have accepted. Their clients resume on another connection. */
   endStreams(): void;
   destroy(): void;
 }
 
-/** The timer runs until the connection is old. Cancel it if the connection ends before. */
+/** Returns the age timer. Cancel it if the connection closes first. */
 export function endWhenOld(
   { timers, random }: Env,
   connection: AgeingConnection,
@@ -25,7 +25,7 @@ export function endWhenOld(
 ): Timer {
   return timers.after(ageMs * (0.9 + 0.2 * random.fraction()), () => {
     connection.shutdown();
-    // Many streams end by themselves in the first half. The others have the second half for their last answers.
+    // Most streams finish in the first half of the grace period. The rest get the second half to send their last responses.
     timers.after(ageGraceMs / 2, () => connection.endStreams());
     timers.after(ageGraceMs, () => connection.destroy());
   });

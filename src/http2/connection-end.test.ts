@@ -1,4 +1,4 @@
-/** How a connection ends: because it is idle, old or silent, or because one side says so. */
+/** Tests closing connections that are idle, too old or unresponsive, and graceful shutdown by either side. */
 
 import { afterEach, expect, test } from 'vitest';
 import { bytes, ConnectionServer, open, response } from '../../test/support/grpc/connection-server.ts';
@@ -11,9 +11,7 @@ const server = new ConnectionServer();
 
 afterEach(() => server.stop());
 
-// ---- the end -----------------------------------------------------------------------------------
-
-test('an idle connection ends politely, and not while it has a stream', async () => {
+test('closes an idle connection gracefully, but not while a stream is open', async () => {
   await server.start({ idleMs: 100 });
   const client = new RawHttp2Client(server.port);
   open(client, 1);
@@ -32,7 +30,7 @@ test('an idle connection ends politely, and not while it has a stream', async ()
   await expect.poll(() => client.goawayCodes.length).toBe(1);
 });
 
-test('a connection that is asked to end serves what was on its way, and nothing later', async () => {
+test('a graceful shutdown serves streams in transit, but no later ones', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   open(client, 1);
@@ -52,18 +50,18 @@ test('a connection that is asked to end serves what was on its way, and nothing 
   expect([client.body(1).length, client.body(3).length, server.served.length]).toEqual([5, 7, 2]);
 });
 
-/** The last streams that the client was told, in order. */
+/** Returns the last stream ID of each GOAWAY that the client received. */
 function lastStreamsTold(client: RawHttp2Client): number[] {
   return client.of(frameTypes.goaway).map(({ payload }) => payload.readUInt32BE(0));
 }
 
-test('a client that says goodbye first is served to the end, and is never told a later last stream', async () => {
+test('after a client GOAWAY, open streams finish and the last stream ID never increases', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   open(client, 1);
   const one = await server.request(0);
   client.send(frameTypes.goaway, 0, 0, Buffer.alloc(8));
-  // What it opens before it hears of the end is served too.
+  // A stream opened before the client sees the GOAWAY is served too.
   open(client, 3);
   const two = await server.request(1);
   await expect.poll(() => client.of(frameTypes.ping).length).toBe(1);
@@ -74,7 +72,7 @@ test('a client that says goodbye first is served to the end, and is never told a
   client.send(frameTypes.goaway, 0, 0, Buffer.alloc(8));
   response(one, bytes(5));
   await expect.poll(() => client.body(1).length).toBe(5);
-  // A mistake names the last stream once more.
+  // A protocol error triggers another GOAWAY.
   client.send(frameTypes.ping, 0, 7, Buffer.alloc(8));
   await expect.poll(() => client.goawayCodes.at(-1)).toBe(errorCodes.protocol);
   const told = lastStreamsTold(client);
@@ -82,7 +80,7 @@ test('a client that says goodbye first is served to the end, and is never told a
   expect([two.over, server.served.length]).toEqual([errorCodes.protocol, 2]);
 });
 
-test('a connection grows old, and is cut when its streams do not end', async () => {
+test('forcibly closes an old connection whose streams do not finish', async () => {
   await server.start({ ageMs: 100, ageGraceMs: 200 });
   const client = new RawHttp2Client(server.port);
   open(client, 1);
@@ -92,7 +90,7 @@ test('a connection grows old, and is cut when its streams do not end', async () 
   expect(one.over).toBe(errorCodes.cancel);
 });
 
-test('a client that gives no sign of life is cut, and one that answers is not', async () => {
+test('disconnects a client that ignores pings, and keeps one that responds', async () => {
   await server.start({ keepaliveMs: 50, keepaliveTimeoutMs: 300 });
   const client = new RawHttp2Client(server.port);
   const dead = new RawHttp2Client(server.port);
@@ -108,7 +106,7 @@ test('a client that gives no sign of life is cut, and one that answers is not', 
   expect(client.closed).toBe(false);
 });
 
-test('what is no HTTP/2 is refused', async () => {
+test('rejects input that is not HTTP/2', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   client.socket.write('GET / HTTP/1.1\r\n\r\n');

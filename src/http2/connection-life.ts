@@ -1,18 +1,18 @@
-/** Ends connections that are idle or old, or whose client gives no sign of life. */
+/** Closes connections that are idle, too old or unresponsive. */
 
 import type { Env, Timer } from '../env/env.ts';
 import { endWhenOld } from './connection-age.ts';
 
 export interface LifeOptions {
-  /** A connection without streams ends after this. */
+  /** How long a connection may stay open without streams. */
   readonly idleMs: number;
-  /** A connection ends after this time (`connection-age.ts`). Default: never. */
+  /** The maximum age (see `connection-age.ts`). Unlimited by default. */
   readonly ageMs?: number;
-  /** Its streams then have this long to finish. */
+  /** The time that streams have to finish after the maximum age. */
   readonly ageGraceMs: number;
-  /** A client that has been silent for this long is sent a ping. */
+  /** How long the peer may be silent before it is pinged. */
   readonly keepaliveMs: number;
-  /** The client must react within this time. */
+  /** The time that the peer has to respond to a ping. */
   readonly keepaliveTimeoutMs: number;
 }
 
@@ -20,7 +20,7 @@ export interface LifeDependencies {
   readonly env: Env;
   readonly ping: (data: Uint8Array) => void;
   readonly shutdown: (reason: string) => void;
-  /** Asks streams without a foreseeable end to finish. */
+  /** Asks long-lived streams to finish. */
   readonly endStreams: () => void;
   readonly destroy: (reason: string) => void;
 }
@@ -47,7 +47,7 @@ export class ConnectionLife {
     this.#activeMs = clock.monotonicMs();
     const { ageMs, ageGraceMs } = options;
     if (ageMs !== undefined) {
-      // The word that other gRPC servers use.
+      // Other gRPC servers send the same reason.
       const reason = 'max_age';
       const ageing = { shutdown: () => shutdown(reason), endStreams, destroy: () => destroy(reason) };
       this.#ageTimer = endWhenOld(env, ageing, { ageMs, ageGraceMs });
@@ -56,24 +56,23 @@ export class ConnectionLife {
     this.idle();
   }
 
-  /** The client has sent something. */
+  /** Records that data was received. */
   active(nowMs: number): void {
     this.#activeMs = nowMs;
   }
 
-  /** The connection has no streams now. This sets a timer only when none is running, not for every call. */
+  /** Records that no streams are open. A running timer is reused, to avoid creating one per call. */
   idle(): void {
     this.#idleSinceMs = this.#activeMs;
     if (this.#isStopped || this.#idleTimer !== undefined) return;
     this.#checkIdleAfter(this.#options.idleMs);
   }
 
-  /** The connection has streams now. */
   busy(): void {
     this.#idleSinceMs = undefined;
   }
 
-  /** Calls back when the client has received everything sent so far, or has not confirmed it in time. */
+  /** Calls back when a ping confirms that the peer has received everything sent so far, or when the ping times out. */
   whenHeard(listener: () => void): void {
     const { env, ping } = this.#dependencies;
     this.#onHeard = listener;
@@ -81,7 +80,7 @@ export class ConnectionLife {
     env.timers.after(this.#options.keepaliveTimeoutMs, () => this.#heard());
   }
 
-  /** The client has answered a ping. */
+  /** Handles a ping acknowledgment. */
   answered(data: Buffer): void {
     if (data.equals(goodbyeData)) this.#heard();
   }
@@ -106,7 +105,7 @@ export class ConnectionLife {
       this.#idleTimer = undefined;
       if (this.#idleSinceMs === undefined) return;
       const leftMs = this.#options.idleMs - (env.clock.monotonicMs() - this.#idleSinceMs);
-      // A timer may be early by less than a millisecond.
+      // A timer may fire up to a millisecond early.
       if (leftMs > 1) this.#checkIdleAfter(leftMs);
       else shutdown('idle');
     });
@@ -123,8 +122,8 @@ export class ConnectionLife {
     const askedMs = this.#activeMs;
     ping(keepaliveData);
     this.#keepaliveTimer = env.timers.after(keepaliveTimeoutMs, () => {
-      // Any bytes since then are a sign of life.
-      if (this.#activeMs === askedMs) destroy('keepalive: no answer to a ping');
+      // Any data received since the ping counts as a response.
+      if (this.#activeMs === askedMs) destroy('keepalive ping timed out');
       else this.#checkAlive();
     });
   }

@@ -1,4 +1,4 @@
-/** What a connection refuses: floods, headers that no request may have, and streams beyond the bound. */
+/** Tests the rejection of floods, malformed headers and streams above the limit. */
 
 import { afterEach, expect, test } from 'vitest';
 import {
@@ -36,7 +36,7 @@ function many(count: number, type: number, flags: number, streamId: number, payl
 test.each([
   ['PING', many(30_000, frameTypes.ping, 0, 0, Buffer.alloc(8))],
   ['SETTINGS', many(30_000, frameTypes.settings, 0, 0, Buffer.alloc(0))],
-  ['DATA without bytes', many(30_000, frameTypes.data, 0, 1, Buffer.alloc(0))],
+  ['empty DATA frames', many(30_000, frameTypes.data, 0, 1, Buffer.alloc(0))],
   ['unknown frames', many(30_000, 200, 0, 0, Buffer.alloc(0))],
   ['PRIORITY', many(30_000, frameTypes.priority, 0, 1, Buffer.from([0, 0, 0, 3, 0]))],
   ['RST_STREAM', many(30_000, frameTypes.reset, 0, 1, uint32(errorCodes.cancel))],
@@ -52,8 +52,8 @@ test.each([
 
 test.each([
   ['reset', frameTypes.reset, uint32(errorCodes.cancel)],
-  ['spoiled by a mistake', frameTypes.windowUpdate, uint32(0)],
-] as const)('streams that are opened and %s without end, end the connection', async (_, type, payload) => {
+  ['reset by a stream error', frameTypes.windowUpdate, uint32(0)],
+] as const)('a flood of streams that are opened and %s closes the connection', async (_, type, payload) => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   const calls: Buffer[] = [];
@@ -63,11 +63,11 @@ test.each([
   }
   client.socket.write(Buffer.concat(calls));
   await expect.poll(() => client.goawayCodes).toEqual([errorCodes.enhanceYourCalm]);
-  // The bound, and what a slow machine lets through while it goes on counting.
+  // Allow for the tokens that refill while a slow machine processes the flood.
   expect(server.served.length).toBeLessThan(9_000);
 });
 
-test('headers that never end, end the connection', async () => {
+test('an endless header block closes the connection', async () => {
   await server.start();
   for (const part of [Buffer.alloc(16_000, 0x82), Buffer.alloc(0)]) {
     const client = new RawHttp2Client(server.port);
@@ -78,7 +78,7 @@ test('headers that never end, end the connection', async () => {
   expect(server.served).toEqual([]);
 });
 
-test('headers that say much in few bytes are refused, and the connection goes on', async () => {
+test('rejects a header compression bomb and keeps the connection open', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   const long = Buffer.concat([
@@ -91,7 +91,7 @@ test('headers that say much in few bytes are refused, and the connection goes on
   const more = Array.from({ length: 200 }, (_, i): [string, string] => [`x-${i}`, 'y']);
   client.send(frameTypes.headers, endHeaders | endStream, 3, callHeaders('/a', more));
   await expect.poll(() => client.resetCode(3)).toBe(errorCodes.enhanceYourCalm);
-  // The table has kept what the refused headers put there.
+  // The table keeps the entries from the rejected block.
   const block = Buffer.concat([callHeaders('/b'), Buffer.from([0xbe])]);
   client.send(frameTypes.headers, endHeaders | endStream, 5, block);
   expect((await server.request(0)).path).toBe('/b');
@@ -112,7 +112,7 @@ test.each([
       ['content-length', '2'],
     ],
   ],
-  ['a length that is no number', [['content-length', '-1']]],
+  ['an invalid length', [['content-length', '-1']]],
 ] as const)('malformed: %s', async (_, fields) => {
   await server.start();
   const client = new RawHttp2Client(server.port);
@@ -124,7 +124,7 @@ test.each([
   expect((await server.request(0)).halfClosed).toBe(true);
 });
 
-test('streams beyond the bound are refused, and what is sent on them is no mistake', async () => {
+test('rejects streams above the limit, and ignores their later frames', async () => {
   await server.start({ streamsMax: 2 });
   const client = new RawHttp2Client(server.port);
   for (const id of [1, 3, 5]) {

@@ -1,4 +1,4 @@
-/** The windows of both sides, and clients that do not read. What h2spec asks is not asked again here. */
+/** Tests flow control in both directions, and clients that don't read. Cases that h2spec covers are omitted. */
 
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
@@ -22,9 +22,9 @@ function settingBytes(id: number, value: number): Buffer {
   return Buffer.concat([Buffer.from([0, id]), uint32(value)]);
 }
 
-// ---- windows of the client -----------------------------------------------------------------
+// ---- send windows ----
 
-test('an answer goes as far as the window of its stream, also one that became negative', async () => {
+test('a response respects its stream window, even a negative one', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, 10]]);
   open(client, 1);
@@ -32,7 +32,7 @@ test('an answer goes as far as the window of its stream, also one that became ne
   const one = await server.request(0);
   response(one, body);
   await expect.poll(() => client.body(1).length).toBe(10);
-  // 10 sent of a window of 4: it is at -6.
+  // With 10 bytes sent and a new size of 4, the window is -6.
   client.send(frameTypes.settings, 0, 0, settingBytes(settings.initialWindowSize, 4));
   client.widen(1, 6);
   client.send(frameTypes.ping, 0, 0, Buffer.alloc(8));
@@ -46,7 +46,7 @@ test('an answer goes as far as the window of its stream, also one that became ne
   await expect.poll(() => client.body(1).equals(body)).toBe(true);
 });
 
-test('streams share the window of the connection, and headers need none', async () => {
+test('streams share the connection window, and headers are exempt', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, windowMax]]);
   for (const id of [1, 3, 5]) open(client, id);
@@ -59,7 +59,7 @@ test('streams share the window of the connection, and headers need none', async 
   for (const id of [1, 3, 5]) await expect.poll(() => client.body(id).equals(body)).toBe(true);
 });
 
-test('the first words of an answer wait for nobody, and its frames are no larger than the client takes', async () => {
+test('response headers are not blocked, and frames respect the maximum size', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [
     [settings.initialWindowSize, windowMax],
@@ -72,7 +72,7 @@ test('the first words of an answer wait for nobody, and its frames are no larger
   expect(Math.max(...client.of(frameTypes.data).map(({ payload }) => payload.length))).toBe(16_384);
 });
 
-test('DATA that a new window allows follows the acknowledgement of the SETTINGS that say so', async () => {
+test('acknowledges SETTINGS before sending DATA that the new window allows', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, 10]]);
   open(client, 1);
@@ -94,9 +94,9 @@ test('SETTINGS that make a window too large end the connection', async () => {
   await expect.poll(() => client.goawayCodes).toEqual([errorCodes.flowControl]);
 });
 
-// ---- windows of the server -----------------------------------------------------------------
+// ---- receive windows ----
 
-test('a client that sends more than the window of its stream is told, and the connection goes on', async () => {
+test('resets a stream that exceeds its window, and keeps the connection open', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   open(client, 1, '/a', endHeaders);
@@ -108,7 +108,7 @@ test('a client that sends more than the window of its stream is told, and the co
   await expect.poll(() => client.body(3).length).toBe(10);
 });
 
-test('a client hears of more room once its bytes have been used', async () => {
+test('sends WINDOW_UPDATE after the bytes are consumed', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   open(client, 1, '/a', endHeaders);
@@ -120,12 +120,12 @@ test('a client hears of more room once its bytes have been used', async () => {
   await expect.poll(() => client.of(frameTypes.windowUpdate, 1)[0]?.payload.readUInt32BE(0)).toBe(3 * 16_384);
 });
 
-test('clients that are far away get larger windows, as long as the budget of all lasts', async () => {
+test('high-latency clients get larger windows until the shared budget runs out', async () => {
   server.uploadBytes = uploadWindow(60_000);
   await server.start();
   const client = new RawHttp2Client(server.port);
   await expect.poll(() => client.of(frameTypes.settings).length).toBeGreaterThan(0);
-  // The client answers the greeting late, as if it were far away.
+  // The client acknowledges SETTINGS late to simulate high latency.
   server.clockAheadMs = 60_000;
   client.send(frameTypes.settings, 1, 0, Buffer.alloc(0));
   for (const id of [1, 3]) {
@@ -137,7 +137,7 @@ test('clients that are far away get larger windows, as long as the budget of all
     client.of(frameTypes.windowUpdate, id)[0]?.payload.readUInt32BE(0);
   await expect.poll(() => room(3)).toBe(2 * 16_384);
   expect(room(1)).toBe(2 * 16_384 + uploadWindow(60_000) - 65_535);
-  // A stream that ends leaves its part to the next.
+  // A closed stream releases its share for the next stream.
   client.send(frameTypes.reset, 0, 1, uint32(errorCodes.cancel));
   await expect.poll(() => server.served[0]?.over).toBe(errorCodes.cancel);
   client.send(frameTypes.data, 0, 3, Buffer.alloc(16_384));
@@ -148,7 +148,7 @@ test('clients that are far away get larger windows, as long as the budget of all
   expect(client.of(frameTypes.windowUpdate, 3)[1]?.payload.readUInt32BE(0)).toBe(room(1));
 });
 
-test('bytes that nobody uses hold back their streams, and not the connection', async () => {
+test('unconsumed bytes block their stream, but not the connection', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port);
   for (let id = 1; id < 120; id += 2) open(client, id, '/a', endHeaders);
@@ -160,7 +160,7 @@ test('bytes that nobody uses hold back their streams, and not the connection', a
 
 // ---- clients that do not read ----------------------------------------------------------------
 
-test('of an answer that nobody reads little is given to the socket, and all of it arrives later', async () => {
+test('writes little of an unread response to the socket, and delivers all of it later', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, windowMax]]);
   client.widen(0, windowMax - 65_535);
@@ -179,7 +179,7 @@ test('of an answer that nobody reads little is given to the socket, and all of i
   expect(client.body(1).equals(body)).toBe(true);
 });
 
-test('an answer that is in the socket is not over before the client takes it, unless it goes', async () => {
+test('a buffered response stays open until the client reads it or disconnects', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, windowMax]]);
   client.widen(0, windowMax - 65_535);
@@ -193,7 +193,7 @@ test('an answer that is in the socket is not over before the client takes it, un
   await expect.poll(() => one.over).toBe(errorCodes.cancel);
 });
 
-test('a stream that is given up here is over at once', async () => {
+test('a locally reset stream closes immediately', async () => {
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, 0]]);
   open(client, 1);

@@ -1,11 +1,10 @@
 /**
- * One HTTP/2 connection (RFC 9113) for gRPC, directly on a socket, because node:http2 takes 30 us of CPU for a unary call, which
- * is most of the cost of a small read (ADR 21). This file has what both sides have in common. `server-connection.ts` and
- * `client-connection.ts` add the rest. gRPC uses neither server push nor priorities, so they are left out.
+ * The parts of an HTTP/2 connection (RFC 9113) that clients and servers share. It runs directly on a socket, because node:http2
+ * uses 30 us of CPU per unary call, which is most of the cost of a small read (ADR 21). Server push and priorities are omitted,
+ * because gRPC uses neither.
  *
- * Everything that the other side can make grow has a limit: a header block (`header-block.ts`), the number of streams, what waits
- * for the socket (`output.ts`), what is received ahead of its reader (`receive-window.ts`), and frames that carry no request
- * (`flood-guard.ts`). Numbers in comments are sections of the RFC.
+ * Everything that the peer can grow is bounded: header blocks (`header-block.ts`), open streams, buffered output (`output.ts`),
+ * unread input (`receive-window.ts`) and control frames (`flood-guard.ts`). Numbers in comments refer to sections of the RFC.
  */
 
 import type { Socket } from 'node:net';
@@ -38,11 +37,11 @@ import { ResetMemory } from './reset-memory.ts';
 import type { Http2Stream, Session, StreamHost } from './stream.ts';
 
 export interface ConnectionOptions extends LifeOptions {
-  /** Streams open at once. */
+  /** The maximum number of concurrent streams. */
   readonly streamsMax: number;
-  /** What may be sent ahead on a stream before its reader has used it. Default 65,535 bytes, as the RFC has it. */
+  /** The initial receive window of each stream. Defaults to the RFC's 65,535 bytes. */
   readonly streamWindow?: number;
-  /** The largest frame that is taken. Default 16 KiB, as the RFC has it. */
+  /** The maximum size of a received frame. Defaults to the RFC's 16 KiB. */
   readonly frameBytesMax?: number;
 }
 
@@ -51,15 +50,15 @@ export interface ConnectionDependencies {
   readonly socket: Socket;
   /** Shared by all connections. */
   readonly uploads: UploadBudget;
-  /** Asks streams without a foreseeable end to finish, because the connection is old. Default: nobody is asked. */
+  /** Asks long-lived streams to finish when the connection reaches its maximum age. */
   readonly endStreams?: () => void;
-  /** When frames are written to the socket. Default: at the end of the tick, all in one piece. */
+  /** Schedules socket writes. By default, frames are batched until the end of the tick. */
   readonly flushLater?: FlushLater;
 }
 
-/** A WINDOW_UPDATE that gives less room than this counts as a frame that asks for nothing. */
+/** A WINDOW_UPDATE with a smaller increment counts toward the control frame limit. */
 const smallIncrement = 1_024;
-/** The other side has this long to close the connection after it has been sent everything. */
+/** How long to wait for the peer to close the connection after all output is flushed. */
 const lingerMs = 1_000;
 
 export abstract class Connection implements StreamHost, Session {
@@ -67,9 +66,9 @@ export abstract class Connection implements StreamHost, Session {
   readonly socket: Socket;
   readonly isServer: boolean;
   readonly streamWindow: number;
-  /** The other side has sent its first bytes, and they were HTTP/2. */
+  /** True once the peer has sent its initial SETTINGS. */
   isEstablished = false;
-  /** What the other side did wrong. */
+  /** A description of the peer's error, if any. */
   fault: string | undefined;
   protected readonly env: Env;
   protected readonly decoder: HpackDecoder = new HpackDecoder();
@@ -77,12 +76,12 @@ export abstract class Connection implements StreamHost, Session {
   protected readonly resets: ResetMemory;
   protected readonly guard: FloodGuard;
   protected readonly life: ConnectionLife;
-  /** The arrival time of the bytes that are being read. */
+  /** The arrival time of the chunk being parsed. */
   protected nowMs: number;
-  /** What each stream may send at first. */
+  /** The initial send window of each stream. */
   protected sendWindow: number = initialWindow;
   protected lastStreamId = 0;
-  /** The last stream that the client was told is still served. */
+  /** The last stream ID announced in the final GOAWAY. */
   protected servedUntil: number = Number.POSITIVE_INFINITY;
   protected isOver = false;
   readonly #ageGraceMs: number;
@@ -131,7 +130,7 @@ export abstract class Connection implements StreamHost, Session {
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('end', () => {
       this.#gone();
-      // The other side has closed its end, so nobody waits for what is still unsent.
+      // The peer has closed its side, so unsent data can be discarded.
       this.env.timers.after(lingerMs, () => socket.destroy());
     });
     socket.on('close', () => this.#gone());
@@ -151,16 +150,16 @@ export abstract class Connection implements StreamHost, Session {
     this.output.windowUpdate(0, connectionWindow - initialWindow);
   }
 
-  /** Ends the connection once its streams are done. */
+  /** Closes the connection after its streams finish. */
   abstract shutdown(reason: string): void;
 
-  /** The headers of a request or an answer, or trailers. */
+  /** Handles request headers, response headers or trailers. */
   protected abstract headerBlock(block: HeaderBlockHead, bytes: Buffer, start: number, end: number): void;
 
-  /** 6.8: the other side ends the connection, and has looked at no stream after `lastStreamId`. */
+  /** Handles GOAWAY (6.8). The peer has not processed any stream after `lastStreamId`. */
   protected abstract goneAway(lastStreamId: number, code: number): void;
 
-  /** Sends what there is and closes the connection. */
+  /** Flushes the output and closes the connection. */
   protected end(): void {
     if (this.isOver) return;
     this.isOver = true;
@@ -169,7 +168,7 @@ export abstract class Connection implements StreamHost, Session {
     this.output.flush();
     const { timers } = this.env;
     const destroy = (): void => void this.socket.destroy();
-    // Destroying the socket now would reset the connection, and the other side might lose what was sent last.
+    // Destroying the socket now would send a TCP reset, and the peer might lose the last frames.
     this.socket.end(() => timers.after(lingerMs, destroy));
     timers.after(this.#ageGraceMs, destroy);
   }
@@ -182,17 +181,17 @@ export abstract class Connection implements StreamHost, Session {
     this.output.drop();
   }
 
-  /** Ends the connection because of a mistake of the other side (5.4.1). */
+  /** Closes the connection with a connection error (5.4.1). */
   #fail({ code, message }: ConnectionError): void {
     if (this.isOver) return;
     this.fault ??= message;
-    // 6.8: the last stream that a client is told may never increase.
+    // 6.8: the last stream ID in a GOAWAY must never increase.
     this.output.goaway(this.isServer ? Math.min(this.lastStreamId, this.servedUntil) : 0, code, message);
     for (const stream of [...this.streams.values()]) stream.abandon(code);
     this.end();
   }
 
-  // ---- what streams ask for ----
+  // ---- StreamHost ----
 
   forget(stream: Http2Stream): void {
     this.output.forget(stream);
@@ -204,7 +203,7 @@ export abstract class Connection implements StreamHost, Session {
     this.endIfDone();
   }
 
-  /** The last stream is over. */
+  /** Called when the last stream closes. */
   protected endIfDone(): void {}
 
   streamError(stream: Http2Stream, code: number): void {
@@ -220,7 +219,7 @@ export abstract class Connection implements StreamHost, Session {
     return this.#window.widening();
   }
 
-  // ---- what is received ----
+  // ---- incoming frames ----
 
   #receive(chunk: Buffer): void {
     if (this.isOver) return;
@@ -241,7 +240,7 @@ export abstract class Connection implements StreamHost, Session {
     }
     if (!this.isEstablished) {
       if (type !== frameTypes.settings || (frameFlags & flags.ack) !== 0) {
-        throw protocolError('the first frame is not SETTINGS');
+        throw protocolError('the first frame must be SETTINGS');
       }
       this.isEstablished = true;
     }
@@ -262,7 +261,7 @@ export abstract class Connection implements StreamHost, Session {
         this.#settings(frameFlags, id, bytes, start, end);
         break;
       case frameTypes.pushPromise:
-        throw protocolError('nothing may be pushed');
+        throw protocolError('PUSH_PROMISE is not allowed');
       case frameTypes.ping:
         this.#ping(frameFlags, id, bytes, start, end);
         break;
@@ -299,10 +298,10 @@ export abstract class Connection implements StreamHost, Session {
 
   /** 6.3 */
   #priority(id: number, bytes: Buffer, start: number, end: number): void {
-    if (id === 0) throw protocolError('PRIORITY of the connection');
+    if (id === 0) throw protocolError('PRIORITY on stream 0');
     if (end - start !== 5) throw sizeError('PRIORITY');
     if ((bytes.readUInt32BE(start) & windowMax) === id) {
-      throw protocolError('a stream that depends on itself');
+      throw protocolError('a stream cannot depend on itself');
     }
     this.guard.idleFrame(this.nowMs);
   }
@@ -310,7 +309,7 @@ export abstract class Connection implements StreamHost, Session {
   /** 6.4 */
   #reset(id: number, bytes: Buffer, start: number, end: number): void {
     if (end - start !== 4) throw sizeError('RST_STREAM');
-    if (id === 0 || this.#isIdle(id)) throw protocolError('RST_STREAM of a stream that never was');
+    if (id === 0 || this.#isIdle(id)) throw protocolError('RST_STREAM on an idle stream');
     this.guard.reset(this.nowMs);
     const stream = this.streams.get(id);
     if (stream === undefined) return;
@@ -320,7 +319,7 @@ export abstract class Connection implements StreamHost, Session {
 
   /** 6.5 */
   #settings(frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
-    if (id !== 0) throw protocolError('SETTINGS of a stream');
+    if (id !== 0) throw protocolError('SETTINGS must be sent on stream 0');
     if ((frameFlags & flags.ack) !== 0) {
       if (end > start) throw sizeError('SETTINGS');
       this.#window.acknowledged(this.nowMs);
@@ -330,12 +329,12 @@ export abstract class Connection implements StreamHost, Session {
     const asked = readSettings(bytes, start, end);
     if (asked.headerTableBytes !== undefined) this.output.limitHeaderTable(asked.headerTableBytes);
     if (asked.frameBytesMax !== undefined) this.output.frameBytesMax = asked.frameBytesMax;
-    // 6.5.3: the other side relies on its new windows only once it has read this, so no DATA may overtake it.
+    // 6.5.3: the peer applies its new windows only after it reads the acknowledgment, so no DATA may precede it.
     this.output.settingsAck();
     if (asked.initialWindow !== undefined) this.#resizeWindows(asked.initialWindow);
   }
 
-  /** The windows of all streams change by the same amount, and may become negative (6.9.2). */
+  /** Adjusts every stream's window by the same amount. A window may become negative (6.9.2). */
   #resizeWindows(window: number): void {
     const change = window - this.sendWindow;
     this.sendWindow = window;
@@ -352,7 +351,7 @@ export abstract class Connection implements StreamHost, Session {
 
   /** 6.7 */
   #ping(frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
-    if (id !== 0) throw protocolError('PING of a stream');
+    if (id !== 0) throw protocolError('PING must be sent on stream 0');
     if (end - start !== 8) throw sizeError('PING');
     this.guard.idleFrame(this.nowMs);
     const data = bytes.subarray(start, end);
@@ -362,7 +361,7 @@ export abstract class Connection implements StreamHost, Session {
 
   /** 6.8 */
   #goaway(id: number, bytes: Buffer, start: number, end: number): void {
-    if (id !== 0) throw protocolError('GOAWAY of a stream');
+    if (id !== 0) throw protocolError('GOAWAY must be sent on stream 0');
     if (end - start < 8) throw sizeError('GOAWAY');
     this.goneAway(bytes.readUInt32BE(start) & windowMax, bytes.readUInt32BE(start + 4));
   }
@@ -372,15 +371,15 @@ export abstract class Connection implements StreamHost, Session {
     if (end - start !== 4) throw sizeError('WINDOW_UPDATE');
     const increment = bytes.readUInt32BE(start) & windowMax;
     if (id === 0) {
-      if (increment === 0) throw protocolError('WINDOW_UPDATE of nothing');
+      if (increment === 0) throw protocolError('WINDOW_UPDATE with an increment of 0');
       this.output.sendWindow += increment;
       if (this.output.sendWindow > windowMax) throw windowTooLarge();
-      // Each update looks through all streams that wait, so many tiny ones are an attack.
+      // Each update scans all blocked streams, so a flood of tiny updates is an attack.
       if (increment < smallIncrement) this.guard.idleFrame(this.nowMs);
       this.output.resume();
       return;
     }
-    if (this.#isIdle(id)) throw protocolError('WINDOW_UPDATE of a stream that never was');
+    if (this.#isIdle(id)) throw protocolError('WINDOW_UPDATE on an idle stream');
     const stream = this.streams.get(id);
     if (stream === undefined) return;
     if (increment === 0) this.streamError(stream, errorCodes.protocol);
@@ -389,22 +388,22 @@ export abstract class Connection implements StreamHost, Session {
     } else this.#widen(stream, increment);
   }
 
-  // ---- rules for many frames ----
+  // ---- stream states ----
 
   #isIdle(id: number): boolean {
     return id > this.lastStreamId || (id & 1) === 0;
   }
 
-  /** The stream for DATA or trailers. `undefined`: the frame is ignored, or its stream has just been reset (5.1). */
+  /** Returns the stream for DATA or trailers, or undefined if the frame is ignored or has just caused a reset (5.1). */
   protected streamOf(id: number): Http2Stream | undefined {
     const stream = this.streams.get(id);
     if (stream?.isHalfClosed === false) return stream;
-    if (this.#isIdle(id)) throw protocolError('a stream that never was');
+    if (this.#isIdle(id)) throw protocolError('frame received on an idle stream');
     if (stream !== undefined) {
       this.streamError(stream, errorCodes.streamClosed);
       return undefined;
     }
-    // The other side sent this before it knew that the stream was reset, or that it is not served.
+    // The peer sent this frame before it received the RST_STREAM or GOAWAY.
     if (this.resets.has(id) || id > this.servedUntil) return undefined;
     this.guard.idleFrame(this.nowMs);
     throw new ConnectionError(errorCodes.streamClosed, 'the stream is closed');
@@ -413,5 +412,5 @@ export abstract class Connection implements StreamHost, Session {
 
 /** 6.9.1 and 6.9.2 */
 function windowTooLarge(): ConnectionError {
-  return new ConnectionError(errorCodes.flowControl, 'a window is too large');
+  return new ConnectionError(errorCodes.flowControl, 'flow control window is too large');
 }

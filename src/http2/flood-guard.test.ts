@@ -1,4 +1,4 @@
-/** Which frames that ask for nothing are a flood, and which are the way of an honest client. */
+/** Tests that the guard distinguishes a control frame flood from a busy client. */
 
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -20,7 +20,7 @@ import { ServerConnection } from './server-connection.ts';
 const hourMs = 3_600_000;
 const ping = frame(frameTypes.ping, 0, 0, Buffer.alloc(8));
 
-/** A client of a server that answers each call at once, while the clock stands still. */
+/** A client whose server responds immediately while the clock is frozen. */
 class BusyClient {
   readonly connection: ServerConnection;
   readonly #env = new FakeEnv();
@@ -50,7 +50,7 @@ class BusyClient {
     this.#env.settle();
   }
 
-  /** As a Go client does it: after the first DATA of a round trip, it says what it has taken, and measures the next one. */
+  /** Mimics grpc-go, which sends WINDOW_UPDATE and PING after the first DATA of each round trip. */
   call(): void {
     this.#streamId += 2;
     this.say(frame(frameTypes.headers, endHeaders | endStream, this.#streamId, callHeaders('/a')));
@@ -58,11 +58,11 @@ class BusyClient {
   }
 }
 
-test('a client may measure every round trip, however many it makes in a second', () => {
+test('a client may ping on every round trip at any call rate', () => {
   const client = new BusyClient();
   for (let calls = 0; calls < 10_000; calls++) client.call();
   expect(client.connection.fault).toBeUndefined();
-  // What it did not need for its calls is no licence for a flood.
+  // Unused credit does not permit a flood.
   client.say(...Array.from({ length: 30_000 }, () => ping));
-  expect(client.connection.fault).toBe('too many frames that ask for nothing');
+  expect(client.connection.fault).toBe('too many control or empty frames');
 });

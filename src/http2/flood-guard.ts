@@ -1,18 +1,18 @@
-/** Ends connections whose clients cause work without asking for anything. */
+/** Closes connections that flood the server with resets or control frames. */
 
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import { ConnectionError, errorCodes } from './frame.ts';
 
 /**
- * A client that has more streams reset than this, at once or in every second, is attacking (CVE-2023-44487). Honest clients give up calls
- * too: at their deadlines, or because another node was faster. A call that is reset in the tick in which it came costs no work.
+ * The rate and burst limit for stream resets, against Rapid Reset attacks (CVE-2023-44487). Legitimate clients also cancel calls,
+ * at their deadlines or because another node responded first. A call that is reset in the tick in which it arrived causes no work.
  */
 const resetsPerSecond = 5_000;
-/** The same for frames that ask for nothing. */
+/** The rate and burst limit for frames that carry no request data. */
 const idleFramesPerSecond = 10_000;
 /**
- * So many of them are free with each DATA frame, in either direction. A Go client measures the round trip with a PING after DATA, and
- * gRPC's C core says with every write what it has taken. So the faster honest clients work, the more of these frames they send.
+ * The number of free control frames per DATA frame, in either direction. Busy clients legitimately send more of them: grpc-go
+ * measures the round trip with a PING after DATA, and the gRPC C core sends a WINDOW_UPDATE with every write.
  */
 const idleFramesPerData = 4;
 
@@ -26,21 +26,21 @@ export class FloodGuard {
     this.#idleFrames = new TokenBucket({ ratePerSecond: idleFramesPerSecond, burstSeconds: 1 }, nowMs);
   }
 
-  /** Counts a stream that ended before it was answered, or was refused. Throws ConnectionError beyond the bound. */
+  /** Counts a stream that was rejected, or reset before its response. Throws ConnectionError above the limit. */
   reset(nowMs: number): void {
-    charge(this.#resets, nowMs, 'too many streams are reset');
+    charge(this.#resets, nowMs, 'too many stream resets');
   }
 
-  /** Part of a request or an answer was received or sent. */
+  /** Records that a DATA frame was sent or received. */
   data(): void {
-    // Bounded, so that nobody saves them up for a flood.
+    // Cap the credit, so that a client can't save it up for a flood.
     this.#freeFrames = Math.min(this.#freeFrames + idleFramesPerData, idleFramesPerSecond);
   }
 
-  /** Counts a frame that asks for nothing. Throws ConnectionError beyond the bound. */
+  /** Counts a frame that carries no request data. Throws ConnectionError above the limit. */
   idleFrame(nowMs: number): void {
     if (this.#freeFrames > 0) this.#freeFrames--;
-    else charge(this.#idleFrames, nowMs, 'too many frames that ask for nothing');
+    else charge(this.#idleFrames, nowMs, 'too many control or empty frames');
   }
 }
 

@@ -1,4 +1,4 @@
-/** Frames of HTTP/2 (RFC 9113, sections 4, 6 and 7): their numbers, and how a connection's bytes are cut into them. */
+/** HTTP/2 frame constants and parsing (RFC 9113, sections 4, 6 and 7). */
 
 export const frameTypes = {
   data: 0,
@@ -38,16 +38,16 @@ export const settings = {
 } as const;
 
 export const frameHeadBytes = 9;
-/** SETTINGS_MAX_FRAME_SIZE where nothing else was said. */
+/** The default SETTINGS_MAX_FRAME_SIZE. */
 export const frameBytesMax = 16_384;
-/** The window of a connection, and of a stream where SETTINGS say nothing else. */
+/** The initial window of a connection, and the default for a stream. */
 export const initialWindow = 65_535;
 export const windowMax: number = 2 ** 31 - 1;
 
-/** The client's first bytes (section 3.4). */
+/** The client connection preface (section 3.4). */
 export const preface: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
 
-/** Ends the connection (section 5.4.1). Thrown while received bytes are read, and caught by the connection. */
+/** A connection error (section 5.4.1). It is thrown during parsing and caught by the connection, which then closes. */
 export class ConnectionError extends Error {
   readonly code: number;
 
@@ -57,7 +57,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** Takes one frame. Its payload is `bytes` from `start` to `end`, which nobody changes any more. */
+/** Receives a frame. The payload is `bytes` from `start` to `end`, and is never modified afterward. */
 export type TakeFrame = (
   type: number,
   flags: number,
@@ -68,18 +68,18 @@ export type TakeFrame = (
 ) => void;
 
 export interface FrameReaderOptions {
-  /** Whether the client's first bytes come before the first frame, as they do for a server. Default true. */
+  /** True if the input starts with the client preface, as it does on a server. Defaults to true. */
   readonly hasPreface?: boolean;
-  /** The largest frame that is taken. Default 16 KiB. */
+  /** The maximum frame size. Defaults to 16 KiB. */
   readonly frameBytesMax?: number;
 }
 
-/** Cuts what the other side sends into frames. A frame that lies in one piece is not copied. */
+/** Splits the input into frames. A frame that arrives in one chunk is not copied. */
 export class FrameReader {
   readonly #take: TakeFrame;
   readonly #frameBytesMax: number;
   #prefaceSeen: number;
-  /** The frame that has not arrived whole: at first room for its head, then for all of it. */
+  /** The partially received frame. The buffer is first sized for the header, then for the whole frame. */
   #partial = Buffer.allocUnsafe(0);
   #partialBytes = 0;
   #stopped = false;
@@ -90,7 +90,7 @@ export class FrameReader {
     this.#prefaceSeen = options.hasPreface === false ? preface.length : 0;
   }
 
-  /** Takes no more frames, not even those that were read already. */
+  /** Stops delivering frames, including those already received. */
   stop(): void {
     this.#stopped = true;
   }
@@ -121,7 +121,7 @@ export class FrameReader {
     return more;
   }
 
-  /** Adds to the frame that has not arrived whole. Each byte is copied once, so the sender gains nothing by sending tiny pieces. */
+  /** Appends to the partial frame. Each byte is copied once, so tiny chunks can't amplify the work. */
   #complete(chunk: Buffer, start: number): number {
     let at = start;
     if (this.#partialBytes < frameHeadBytes) {
@@ -161,22 +161,21 @@ export class FrameReader {
     const length =
       ((bytes[at] as number) << 16) | ((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number);
     if (length > this.#frameBytesMax) {
-      throw new ConnectionError(errorCodes.frameSize, 'a frame is too large');
+      throw new ConnectionError(errorCodes.frameSize, 'frame is too large');
     }
     return length;
   }
 }
 
-/** A mistake that ends the connection (RFC 9113, 5.4.1). */
 export function protocolError(message: string): ConnectionError {
   return new ConnectionError(errorCodes.protocol, message);
 }
 
 export function sizeError(frame: string): ConnectionError {
-  return new ConnectionError(errorCodes.frameSize, `${frame} of a wrong length`);
+  return new ConnectionError(errorCodes.frameSize, `invalid length for ${frame}`);
 }
 
-/** Where the payload of DATA or HEADERS lies without its padding (6.1). Throws ConnectionError. */
+/** Returns the bounds of a DATA or HEADERS payload without its padding (6.1). Throws ConnectionError. */
 export function withoutPadding(
   frameFlags: number,
   id: number,
@@ -184,10 +183,10 @@ export function withoutPadding(
   start: number,
   end: number,
 ): { start: number; end: number } {
-  if (id === 0) throw protocolError('DATA or HEADERS of the connection');
+  if (id === 0) throw protocolError('DATA or HEADERS on stream 0');
   if ((frameFlags & flags.padded) === 0) return { start, end };
   if (end === start) throw sizeError('a padded frame');
   const padding = bytes[start] as number;
-  if (padding >= end - start) throw protocolError('more padding than frame');
+  if (padding >= end - start) throw protocolError('padding exceeds the frame length');
   return { start: start + 1, end: end - padding };
 }

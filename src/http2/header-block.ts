@@ -1,4 +1,4 @@
-/** Header blocks: what HEADERS and its CONTINUATION frames say together (RFC 9113, 4.3, 6.2 and 6.10). */
+/** Reassembles header blocks from HEADERS and CONTINUATION frames (RFC 9113, 4.3, 6.2 and 6.10). */
 
 import {
   ConnectionError,
@@ -10,22 +10,22 @@ import {
   withoutPadding,
 } from './frame.ts';
 
-/** One block as it is sent, in as many frames. A block without an end is an attack (CVE-2024-27316). */
+/** Limits on one encoded block, against CONTINUATION floods (CVE-2024-27316). */
 const blockBytesMax = 64 * 1024;
 const blockFramesMax = 64;
 
-/** Takes a whole block: the bytes from `start` to `end`. */
+/** Receives a complete block, which is `bytes` from `start` to `end`. */
 export type TakeBlock = (block: HeaderBlockHead, bytes: Buffer, start: number, end: number) => void;
 
-/** What the HEADERS frame of a block says besides the block. */
+/** The properties of the HEADERS frame that starts a block. */
 export interface HeaderBlockHead {
   readonly streamId: number;
   readonly endStream: boolean;
-  /** Its priority names the stream itself, which no request may do. */
+  /** True if the priority makes the stream depend on itself, which is a protocol error. */
   readonly dependsOnItself: boolean;
 }
 
-/** Puts the frames of a block together. A block that comes in one frame is not copied. */
+/** A block that arrives in one frame is not copied. */
 export class HeaderBlockReader {
   readonly #take: TakeBlock;
   #open: HeaderBlockHead | undefined;
@@ -36,7 +36,7 @@ export class HeaderBlockReader {
     this.#take = take;
   }
 
-  /** The stream whose block has no end yet: nothing but its CONTINUATION may come. */
+  /** The stream with an incomplete block. Only its CONTINUATION frames are allowed until the block ends. */
   get openStreamId(): number | undefined {
     return this.#open?.streamId;
   }
@@ -59,7 +59,7 @@ export class HeaderBlockReader {
 
   continuation(frameFlags: number, part: Buffer): void {
     const head = this.#open;
-    if (head === undefined) throw protocolError('CONTINUATION of nothing');
+    if (head === undefined) throw protocolError('CONTINUATION without HEADERS');
     this.#add(part);
     if ((frameFlags & flags.endHeaders) === 0) return;
     const whole = Buffer.concat(this.#parts, this.#bytes);
@@ -73,7 +73,7 @@ export class HeaderBlockReader {
     this.#parts.push(part);
     this.#bytes += part.length;
     if (this.#bytes > blockBytesMax || this.#parts.length > blockFramesMax) {
-      throw new ConnectionError(errorCodes.enhanceYourCalm, 'a header block is too long');
+      throw new ConnectionError(errorCodes.enhanceYourCalm, 'header block is too long');
     }
   }
 }

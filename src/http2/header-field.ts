@@ -1,8 +1,7 @@
-/** One header field as HPACK stores it (RFC 7541, 4.1), and whether a request may have it (RFC 9113, 8.2). */
+/** An HPACK header field (RFC 7541, 4.1) and its validation for requests (RFC 9113, 8.2). */
 
 /**
- * `pseudo`: a pseudo-header of requests. `malformed`: no request may have this field. Decided once for each field, because fields of the
- * static and the dynamic table come with every call.
+ * The kind is computed once per field, because indexed fields recur in every call. `malformed` fields are invalid in any request.
  */
 export type FieldKind = 'pseudo' | 'regular' | 'malformed';
 
@@ -17,7 +16,7 @@ export class HeaderField {
     this.kind = kindOf(name, value);
   }
 
-  /** What the field counts in a table or a list: its bytes and 32. */
+  /** The size that counts toward table and header list limits. */
   get size(): number {
     return this.name.length + this.value.length + 32;
   }
@@ -26,7 +25,7 @@ export class HeaderField {
 const colon = 0x3a;
 const space = 0x20;
 
-/** Headers of HTTP/1.1 for one hop, which HTTP/2 forbids (8.2.2). */
+/** Hop-by-hop HTTP/1.1 headers, which HTTP/2 forbids (8.2.2). */
 const connectionSpecific: ReadonlySet<string> = new Set([
   'connection',
   'keep-alive',
@@ -44,7 +43,7 @@ function kindOf(name: string, value: string): FieldKind {
   return 'regular';
 }
 
-/** 8.2.1: visible ASCII, without upper case and colons. */
+/** 8.2.1: a name is visible ASCII without uppercase letters or colons. */
 function isName(name: string): boolean {
   for (let i = 0; i < name.length; i++) {
     const code = name.charCodeAt(i);
@@ -54,8 +53,8 @@ function isName(name: string): boolean {
 }
 
 /**
- * 8.2.1: no NUL, CR or LF. The RFC also forbids white space at the ends, but gRPC libraries send the metadata of their users as
- * they are, and the gRPC servers in Go and Java accept them.
+ * 8.2.1: a value has no NUL, CR or LF. The RFC also forbids leading and trailing whitespace, but gRPC libraries send user metadata
+ * unchanged, and the Go and Java gRPC servers accept it.
  */
 function isValue(value: string): boolean {
   for (let i = 0; i < value.length; i++) {

@@ -1,14 +1,13 @@
 /**
- * Encodes header blocks (RFC 7541). The fields of every successful answer are put into the client's dynamic table once, and take
- * one byte each from then on. Everything else is written out and leaves the table unchanged.
+ * Encodes header blocks (RFC 7541). The fields of a successful response are added to the client's dynamic table once, and take one
+ * byte each after that. All other fields are sent as literals without indexing.
  */
 
 import { staticTable, tableBytesMax } from './hpack-table.ts';
 
-/** Name and value. */
 export type Field = readonly [name: string, value: string];
 
-/** Fields that are sent again and again. Few and short: all lists of a server must fit into the smallest table that is used. */
+/** Frequently sent fields. Keep them few and short, because all of a server's lists must fit in the smallest table in use. */
 export class RepeatedFields {
   readonly fields: readonly Field[];
 
@@ -17,25 +16,25 @@ export class RepeatedFields {
   }
 }
 
-/** A block as `encodeFields` made it, or fields that are encoded when it is their turn. */
+/** A block from `encodeFields`, or fields that are encoded at send time. */
 export type HeaderBlock = Buffer | RepeatedFields;
 
-/** A new size of 0 (6.3). */
+/** A table size update to 0 (6.3). */
 const emptyTable = Buffer.from([0x20]);
 
 /** Blocks must be sent in the order in which they were encoded. */
 export class HpackEncoder {
-  /** What is in the client's dynamic table, oldest first. Only repeated fields are, so nothing is ever evicted. */
+  /** The client's dynamic table, oldest entry first. It holds only repeated fields, so nothing is ever evicted. */
   #indexed: string[] = [];
   #mayIndex = true;
   #encoded = new Map<RepeatedFields, Buffer>();
-  /** Must be the begin of the next block. */
+  /** A pending table size update, which must start the next block. */
   #resize: Buffer | undefined;
 
-  /** The client's SETTINGS_HEADER_TABLE_SIZE. */
+  /** Applies the client's SETTINGS_HEADER_TABLE_SIZE. */
   limitTable(bytes: number): void {
     if (bytes >= tableBytesMax) return;
-    // 4.2: a table that must shrink is shrunk at the begin of the next block. To nothing, and it is never used again.
+    // 4.2: the next block must start with a size update. Shrink the table to zero and stop using it.
     this.#resize = emptyTable;
     this.#mayIndex = false;
     this.#indexed = [];
@@ -56,7 +55,7 @@ export class HpackEncoder {
     const before = this.#indexed.length;
     const parts = block.fields.map((field) => this.#field(field));
     const encoded = Buffer.concat(parts);
-    // New fields move all the others: what was encoded before means something else now, and so does this block itself.
+    // New entries shift all indexes, which invalidates the cached blocks and makes this block unsafe to cache.
     if (this.#indexed.length > before) this.#encoded.clear();
     else this.#encoded.set(block, encoded);
     return encoded;
@@ -76,7 +75,7 @@ export class HpackEncoder {
   }
 }
 
-/** A block that changes no table. */
+/** Encodes a block without changing the dynamic table. */
 export function encodeFields(fields: readonly Field[]): Buffer {
   return Buffer.concat(fields.map((field) => encodeField(field)));
 }
@@ -92,7 +91,7 @@ function keyOf([name, value]: Field): string {
   return `${name}=${value}`;
 }
 
-/** 6.1 for what is in the static table, 6.2 for the rest: without indexing, where nothing else is asked for. */
+/** Encodes a static table entry as an index (6.1), and any other field as a literal (6.2), by default without indexing. */
 function encodeField(field: Field, pattern = 0x00, prefix = 0x0f): Buffer {
   const [name, value] = field;
   const writer = new BlockWriter();
@@ -123,7 +122,7 @@ class BlockWriter {
     this.#parts.push(Buffer.from(bytes));
   }
 
-  /** 5.2, without Huffman: what is sent often is sent by its index. */
+  /** 5.2. Huffman coding isn't needed, because frequent fields are sent by index. */
   text(text: string): void {
     this.integer(0x00, 0x7f, text.length);
     this.#parts.push(Buffer.from(text, 'latin1'));

@@ -1,8 +1,8 @@
 /** The Huffman code of header strings (RFC 7541, 5.2 and appendix B), decoded four bits at a time. */
 
 /**
- * Length in bits of each symbol's code, by symbol; the last is EOS. The code is canonical, so the lengths are all of it: codes
- * of one length follow each other in the order of their symbols. Fixed by the RFC.
+ * The code length in bits for each symbol, with EOS last, as fixed by the RFC. The lengths are enough to rebuild the code, because
+ * it is canonical: codes of the same length are consecutive and in symbol order.
  */
 const codeBits: readonly number[] = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28,
@@ -16,14 +16,16 @@ const codeBits: readonly number[] = [
   25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26, 30,
 ];
 
-/** Node of the code's tree and four bits: the next node, the symbol that ended (plus one) in bits 9 and up; -1 where EOS would. */
+/**
+ * Transitions by tree node and nibble. An entry is the next node, with any decoded symbol plus one in bits 9 and up, or -1 for EOS.
+ */
 const steps = new Int32Array(256 * 16);
-/** Nodes where a string may end: what was read since the last symbol is the begin of EOS, and at most seven bits. */
+/** The nodes at which a string may end, where the leftover bits are a prefix of EOS of at most seven bits. */
 const mayEnd = new Uint8Array(256);
 
 build();
 
-/** Decodes into `out`, which must have room for 8 symbols in 5 bytes. Returns their number, or -1 where the bytes are no code. */
+/** Decodes into `out`, which needs room for 8 symbols per 5 input bytes. Returns the decoded length, or -1 for invalid input. */
 export function decodeHuffman(bytes: Uint8Array, start: number, end: number, out: Uint8Array): number {
   let node = 0;
   let length = 0;
@@ -43,7 +45,7 @@ export function decodeHuffman(bytes: Uint8Array, start: number, end: number, out
 function build(): void {
   const symbols = codeBits.map((bits, symbol) => ({ bits, symbol }));
   symbols.sort((a, b) => a.bits - b.bits || a.symbol - b.symbol);
-  // children[2 * node + bit]: a node, or -1 - symbol; 0, the root, where nothing is yet.
+  // children[2 * node + bit] is a node index, -1 - symbol for a leaf, or 0 if unset.
   const children: number[] = [0, 0];
   let code = 0;
   let codeLength = 0;

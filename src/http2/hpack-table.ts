@@ -1,8 +1,8 @@
-/** The tables of HPACK (RFC 7541, 2.3 and appendix A): fields by index, the static ones first. */
+/** The HPACK static and dynamic tables (RFC 7541, 2.3 and appendix A). */
 
 import { HeaderField } from './header-field.ts';
 
-/** Index 1 and up. Fixed by the RFC. */
+/** The entries fixed by the RFC, starting at index 1. */
 export const staticTable: readonly HeaderField[] = [
   ':authority',
   ':method=GET',
@@ -70,27 +70,26 @@ export const staticTable: readonly HeaderField[] = [
   return new HeaderField(name as string, value.join('='));
 });
 
-/** SETTINGS_HEADER_TABLE_SIZE where nothing else was said; this server never says anything else. */
+/** The default SETTINGS_HEADER_TABLE_SIZE, which this implementation never overrides. */
 export const tableBytesMax = 4096;
-/** No field counts less than 32: so many fit. A power of two. */
+/** Each field counts as at least 32 bytes. This value must be a power of two. */
 const entriesMax = tableBytesMax / 32;
 
-/** The dynamic table of a decoder. */
 export class DynamicTable {
-  /** A ring: `#newest` is the place of the last that was added. */
+  /** A ring buffer in which `#newest` is the position of the latest entry. */
   readonly #entries: (HeaderField | undefined)[] = new Array<HeaderField | undefined>(entriesMax);
   #newest = 0;
   #count = 0;
   #bytes = 0;
   #bytesMax = tableBytesMax;
 
-  /** The field of an index beyond the static table, counted from 0. */
+  /** Returns the entry at `index`, where 0 is the newest. */
   at(index: number): HeaderField | undefined {
     return index < this.#count ? this.#entries[(this.#newest - index) & (entriesMax - 1)] : undefined;
   }
 
   add(field: HeaderField): void {
-    // A field that is larger than the table empties it, and is no error (4.4).
+    // A field larger than the table empties the table, and is not an error (4.4).
     this.#shrinkTo(this.#bytesMax - field.size);
     if (field.size > this.#bytesMax) return;
     this.#newest = (this.#newest + 1) & (entriesMax - 1);

@@ -1,4 +1,4 @@
-/** The vectors of RFC 7541, appendix C, and blocks that are none. */
+/** Tests the vectors from RFC 7541, appendix C, and malformed blocks. */
 
 import { expect, test } from 'vitest';
 import { HpackDecoder } from './hpack-decoder.ts';
@@ -65,7 +65,7 @@ test.each([
     ],
   ],
   [
-    'C.4: requests in Huffman code',
+    'C.4: requests with Huffman coding',
     requests,
     [
       '8286 8441 8cf1 e3c2 e5f2 3a6b a0ab 90f4 ff',
@@ -74,8 +74,8 @@ test.each([
     ],
   ],
   [
-    // The table of 256 bytes that the appendix assumes is set first.
-    'C.5: answers, with eviction',
+    // First set the 256-byte table size that the appendix assumes.
+    'C.5: responses with eviction',
     responses,
     [
       `3fe101 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133
@@ -87,7 +87,7 @@ test.each([
     ],
   ],
   [
-    'C.6: answers in Huffman code, with eviction',
+    'C.6: responses with Huffman coding and eviction',
     responses,
     [
       `3fe101 4882 6402 5885 aec3 771a 4b61 96d0 7abe 9410 54d4 44a8 2005 9504 0b81 66e0 82a6 2d1b ff6e 919d 29ad
@@ -114,11 +114,11 @@ test.each([
   ['padding of 8 bits', '00 01 61 82 1fff'],
   ['padding with zeros', '00 01 61 81 18'],
   ['the end of string as a symbol', '00 01 61 84 ffffffff'],
-])('%s is no block', (_, block) => {
+])('rejects %s', (_, block) => {
   expect(() => decode(new HpackDecoder(), hex(block))).toThrow();
 });
 
-test('a field larger than the table empties it and is there all the same', () => {
+test('a field larger than the table empties the table but is still decoded', () => {
   const decoder = new HpackDecoder();
   decode(decoder, hex('4001 6101 62'));
   expect(decode(decoder, hex('be'))).toEqual([['a', 'b']]);
@@ -128,7 +128,7 @@ test('a field larger than the table empties it and is there all the same', () =>
   expect(() => decode(decoder, hex('be'))).toThrow();
 });
 
-test('references to a long field are many in few bytes: the list is bounded, and the table stays right', () => {
+test('bounds a list of many references to a long field, and keeps the table in sync', () => {
   const decoder = new HpackDecoder();
   decode(decoder, Buffer.concat([hex('4001 61 7fa11e'), Buffer.from('x'.repeat(4000))]));
   expect(decode(decoder, Buffer.alloc(16_000, 0xbe))).toBeUndefined();
@@ -137,7 +137,7 @@ test('references to a long field are many in few bytes: the list is bounded, and
   expect(decode(decoder, hex('be'))).toEqual([['c', 'd']]);
 });
 
-test('repeated fields become a byte each, in whatever order their lists come', () => {
+test('repeated fields shrink to one byte each, in any order', () => {
   const decoder = new HpackDecoder();
   const encoder = new HpackEncoder();
   const heading: Pairs = [
@@ -163,10 +163,10 @@ test('repeated fields become a byte each, in whatever order their lists come', (
   }
   expect(encoder.encode(head)).toHaveLength(3);
   expect(encoder.encode(tail)).toHaveLength(2);
-  // What is written out changes nothing of that.
+  // Literal fields don't affect the indexes.
   const once: Pairs = [['x-once', 'é']];
   expect(decode(decoder, encoder.encode(encodeFields(once)))).toEqual(once);
-  // A client that wants a smaller table is told so, and everything is written out.
+  // If the client shrinks its table, the encoder sends a size update and then only literals.
   encoder.limitTable(100);
   const written = encoder.encode(head);
   expect(written[0]).toBe(0x20);

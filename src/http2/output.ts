@@ -1,9 +1,9 @@
 /**
- * What a connection sends: frames, which are gathered and written to the socket together. Streams with something to send take
- * turns, one frame each, as far as the socket and the other side's windows allow.
+ * Batches a connection's outgoing frames into socket writes. Streams send round-robin, one frame each, as the socket and flow
+ * control allow.
  *
- * What waits here is limited. Streams stop at `congestedBytes` and wait for the socket. If frames that are sent without a request
- * (answers to PING and SETTINGS, resets) reach `outputBytesMax`, the connection ends, because its client asks and does not read.
+ * The buffer is bounded. Streams pause at `congestedBytes`. If control frames (PING and SETTINGS acknowledgments, and resets) fill
+ * it to `outputBytesMax`, the connection is closed, because the peer is sending without reading.
  */
 
 import type { Socket } from 'node:net';
@@ -14,15 +14,14 @@ import { type HeaderBlock, HpackEncoder } from './hpack-encoder.ts';
 const congestedBytes = 256 * 1024;
 const outputBytesMax = 512 * 1024;
 const firstBufferBytes = 4096;
-/** A larger buffer is not kept. */
+/** Larger buffers are not reused. */
 const keptBufferBytes = 64 * 1024;
-/** Frames up to this size are sent, if the client takes them. */
+/** The maximum size of a sent frame, even if the peer allows more. */
 const sentFrameBytesMax = 64 * 1024;
 
-/** Why a stream does not go on sending. */
+/** The result of one send step. */
 export type Sent = 'more' | 'nothing' | 'blocked';
 
-/** A stream that has something to send. */
 export interface SendingStream {
   readonly sendWindow: number;
   /** Sends one frame. */
@@ -32,22 +31,22 @@ export interface SendingStream {
 export interface OutputDependencies {
   readonly socket: Pick<Socket, 'write' | 'writableLength' | 'destroyed' | 'destroy'>;
   readonly flushLater: FlushLater;
-  /** Told of each DATA frame, because clients react to it. */
+  /** Notified of each DATA frame, because clients respond to DATA with control frames. */
   readonly guard: Pick<FloodGuard, 'data'>;
 }
 
-/** Calls `flush` a little later. All that is sent until then goes to the socket in one piece. */
+/** Schedules `flush`. Frames queued in the meantime go to the socket in one write. */
 export type FlushLater = (flush: () => void) => void;
 
 export class Output {
-  /** What the client still lets the connection send, all streams together. */
+  /** The connection-level flow control window. */
   sendWindow: number = initialWindow;
   readonly #socket: OutputDependencies['socket'];
   readonly #later: FlushLater;
   readonly #guard: OutputDependencies['guard'];
   readonly #encoder = new HpackEncoder();
   #frameBytesMax = frameBytesMax;
-  /** Streams that can send. Those that wait for their own window are not here, and come back when it grows. */
+  /** The streams that are ready to send. A stream blocked on its own window is removed until the window grows. */
   readonly #sending = new Set<SendingStream>();
   #buffer = noBytes;
   #length = 0;
@@ -56,7 +55,7 @@ export class Output {
     this.#isFlushing = false;
     this.flush();
   };
-  /** Called once the socket has taken what is in the buffer. */
+  /** Callbacks to run after the buffer is written to the socket. */
   #waiting: (() => void)[] = [];
 
   constructor({ socket, flushLater, guard }: OutputDependencies) {
@@ -65,47 +64,45 @@ export class Output {
     this.#guard = guard;
   }
 
-  /** The largest frame that is sent. */
   get frameBytesMax(): number {
     return this.#frameBytesMax;
   }
 
-  /** The client's SETTINGS_MAX_FRAME_SIZE. */
+  /** Applies the peer's SETTINGS_MAX_FRAME_SIZE. */
   set frameBytesMax(bytes: number) {
     this.#frameBytesMax = Math.min(bytes, sentFrameBytesMax);
   }
 
-  /** The client's SETTINGS_HEADER_TABLE_SIZE. */
+  /** Applies the peer's SETTINGS_HEADER_TABLE_SIZE. */
   limitHeaderTable(bytes: number): void {
     this.#encoder.limitTable(bytes);
   }
 
-  // ---- turns ----
+  // ---- scheduling ----
 
-  /** A stream that has something to send now must wait for others, or for the socket. */
+  /** True if a new frame would have to wait for other streams or for the socket. */
   get isBusy(): boolean {
     return this.#sending.size > 0 || this.isCongested;
   }
 
-  /** So much waits for the socket that streams must wait too. */
+  /** True if so much output is buffered that streams must pause. */
   get isCongested(): boolean {
     return this.#length + this.#socket.writableLength >= congestedBytes;
   }
 
-  /** The stream has more to send, or more room for it. Sends now what may be sent, and the rest later. */
+  /** Schedules a stream that has new data or a larger window, and sends as much as possible immediately. */
   send(stream: SendingStream): void {
     this.#sending.add(stream);
     if (this.#sending.size === 1) this.resume();
-    // The others wait for the window of the connection, which headers do not need.
+    // The other streams are blocked on the connection window, which doesn't apply to headers.
     else if (!this.isCongested) this.#step(stream);
   }
 
-  /** The stream sends nothing more. */
   forget(stream: SendingStream): void {
     this.#sending.delete(stream);
   }
 
-  /** There is more room for all streams. */
+  /** Lets streams send until all of them are finished or blocked. */
   resume(): void {
     for (let moved = true; moved; ) {
       moved = false;
@@ -123,7 +120,7 @@ export class Output {
     return false;
   }
 
-  /** Calls back when the socket has taken what was sent up to now, or has been destroyed. */
+  /** Calls back when the frames queued so far are written to the socket, or the socket is destroyed. */
   onceTaken(listener: () => void): void {
     this.#waiting.push(listener);
     this.#flushLater();
@@ -131,7 +128,7 @@ export class Output {
 
   // ---- frames ----
 
-  /** HEADERS, and CONTINUATION where the client takes only smaller frames. */
+  /** Sends HEADERS, followed by CONTINUATION frames if the block exceeds the maximum frame size. */
   headers(streamId: number, fields: HeaderBlock, endStream: boolean): void {
     const block = this.#encoder.encode(fields);
     const bytesMax = this.#frameBytesMax;
@@ -157,7 +154,7 @@ export class Output {
     this.#bytes(bytes, start, end);
   }
 
-  /** One DATA frame with a whole gRPC message: a flag of compression, the length, the message. */
+  /** Sends a whole gRPC message in one DATA frame, prefixed with the compression flag and the length. */
   message(streamId: number, message: Uint8Array): void {
     const { length } = message;
     this.#guard.data();
@@ -206,7 +203,7 @@ export class Output {
     this.#bytes(text, 0, text.length);
   }
 
-  /** Writes what there is now, and not at the end of the tick. */
+  /** Writes the buffered frames immediately. */
   flush(): void {
     if (this.#socket.destroyed) {
       this.drop();
@@ -224,16 +221,16 @@ export class Output {
     this.#buffer = noBytes;
     const isKept = buffer.length <= keptBufferBytes;
     this.#socket.write(buffer.subarray(0, length), () => {
-      // TLS takes everything as well, and says so later.
+      // A TLS socket reports only asynchronously that it has consumed the buffer.
       if (isKept && this.#buffer === noBytes) this.#buffer = buffer;
       for (const listener of waiting) listener();
       this.resume();
     });
-    // The kernel has taken everything, so the buffer can be used again.
+    // The kernel has accepted all the bytes, so the buffer can be reused.
     if (isKept && this.#socket.writableLength === 0) this.#buffer = buffer;
   }
 
-  /** The connection is gone: forgets what was not sent. */
+  /** Discards unsent frames after the connection closes. */
   drop(): void {
     this.#length = 0;
     const waiting = this.#waiting;
@@ -276,7 +273,7 @@ export class Output {
     const needed = this.#length + bytes;
     if (needed <= this.#buffer.length) return;
     if (needed + this.#socket.writableLength > outputBytesMax) {
-      this.#length = 0; // nobody will ever read it
+      this.#length = 0; // The buffered output will never be read.
       this.#socket.destroy();
     }
     let size = Math.max(firstBufferBytes, this.#buffer.length);

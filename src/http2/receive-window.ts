@@ -1,37 +1,36 @@
-/** What a client may send ahead of its readers (RFC 9113, 5.2): the window of the connection, and larger ones for its streams. */
+/** Inbound flow control (RFC 9113, 5.2): the connection window, and enlarged stream windows for high-latency clients. */
 
 import { type UploadBudget, uploadWindow } from '../core/admission/upload-window.ts';
 import { ConnectionError, errorCodes, initialWindow } from './frame.ts';
 
-/**
- * Room for all streams together. What comes is passed on at once, so this bounds only what is on its way: the windows of the streams
- * bound what waits.
- */
+/** Data is passed to its stream immediately, so this window bounds only data in flight. The stream windows bound buffered data. */
 export const connectionWindow: number = 16 * 1024 * 1024;
 
 export class ReceiveWindow {
   readonly #uploads: UploadBudget;
   readonly #handshakeAtMs: number;
   #left = connectionWindow;
-  /** What a stream may be sent ahead once it needs more than its first window. 0 before the client has answered the greeting. */
+  /**
+   * The enlarged window for streams that outgrow their initial window. It is 0 until the client acknowledges the first SETTINGS.
+   */
   #streamWindow = 0;
 
-  /** `handshakeAtMs`: when the client was sent the first SETTINGS. */
+  /** `handshakeAtMs` is the time at which the first SETTINGS frame was sent. */
   constructor(uploads: UploadBudget, handshakeAtMs: number) {
     this.#uploads = uploads;
     this.#handshakeAtMs = handshakeAtMs;
   }
 
-  /** The client has acknowledged the SETTINGS. The first time shows how far away it is. */
+  /** Handles a SETTINGS acknowledgment. The first one measures the round-trip time. */
   acknowledged(nowMs: number): void {
     if (this.#streamWindow === 0) this.#streamWindow = uploadWindow(nowMs - this.#handshakeAtMs);
   }
 
-  /** Counts bytes that came. Returns by how much the window of the connection must be raised, mostly 0. */
+  /** Counts received bytes. Returns the increment to send for the connection window, which is usually 0. */
   received(bytes: number): number {
     this.#left -= bytes;
     if (this.#left < 0) {
-      throw new ConnectionError(errorCodes.flowControl, 'more than the window of the connection');
+      throw new ConnectionError(errorCodes.flowControl, 'connection flow control window exceeded');
     }
     if (this.#left >= connectionWindow / 2) return 0;
     const increment = connectionWindow - this.#left;
@@ -39,13 +38,13 @@ export class ReceiveWindow {
     return increment;
   }
 
-  /** Takes from the budget of all clients what a stream may be sent ahead besides its first window. 0: nothing. */
+  /** Reserves extra window for a stream from the shared budget. Returns the number of bytes reserved, which may be 0. */
   widening(): number {
     const bytes = this.#streamWindow - initialWindow;
     return bytes > 0 && this.#uploads.take(bytes) ? bytes : 0;
   }
 
-  /** The stream that was widened is over. */
+  /** Returns a closed stream's extra window to the budget. */
   narrow(bytes: number): void {
     if (bytes > 0) this.#uploads.giveBack(bytes);
   }

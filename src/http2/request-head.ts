@@ -1,4 +1,6 @@
-/** Reads and checks the headers of requests (RFC 9113, 8.2 and 8.3), and remembers them, because most calls of a client send the same. */
+/**
+ * Parses and validates request headers (RFC 9113, 8.2 and 8.3). Results are cached, because clients mostly repeat the same headers.
+ */
 
 import type { HeaderField } from './header-field.ts';
 import type { HpackDecoder } from './hpack-decoder.ts';
@@ -9,21 +11,21 @@ export interface RequestHead {
   /** Empty for CONNECT. */
   readonly path: string;
   readonly contentLength: number | undefined;
-  /** What the server has found out about requests with this head. */
+  /** A slot in which the server caches how to serve requests with these headers. */
   plan?: unknown;
 }
 
-/** Why a header block is not accepted. */
 export type HeadFault = 'too-large' | 'malformed';
 
-/** Longer blocks are not remembered. */
+/** Longer blocks are not cached. */
 const blockBytesMax = 512;
 const blocksMax = 64;
 
-/** Reads the header blocks of requests. A block that came before with the same meaning is not decoded again. */
 export class HeadReader {
   readonly #decoder: HpackDecoder;
-  /** Heads by their block, as Latin-1. Forgotten when the dynamic table changes, because blocks then mean something else. */
+  /**
+   * Parsed headers, keyed by their block as Latin-1. Cleared when the dynamic table changes, because that changes what blocks mean.
+   */
   readonly #known = new Map<string, RequestHead>();
   #generation = 0;
 
@@ -45,7 +47,7 @@ export class HeadReader {
     if (fields === undefined) return 'too-large';
     const head = headOf(fields);
     if (head === undefined) return 'malformed';
-    // A block that has changed the table means something else when it comes again.
+    // Don't cache a block that changed the table, because it would decode differently the next time.
     if (isShort && this.#generation === decoder.generation) {
       if (this.#known.size >= blocksMax) this.#known.clear();
       this.#known.set(key, head);
@@ -75,7 +77,7 @@ function headOf(fields: readonly HeaderField[]): RequestHead | undefined {
       contentLength = length;
       continue;
     }
-    // 8.3: pseudo-headers come first, and once.
+    // 8.3: pseudo-headers must come first and must not repeat.
     if (kind === 'malformed' || isRegular) return undefined;
     if (name === ':method') {
       if (method !== undefined) return undefined;

@@ -1,6 +1,4 @@
-/**
- * Remembers the streams that this server reset last. Frames that their client sent before it knew are no mistake (RFC 9113, 5.1).
- */
+/** Tracks recently reset streams. Frames that the peer sent before it received the reset are not errors (RFC 9113, 5.1). */
 
 const rememberedMin = 256;
 
@@ -8,7 +6,6 @@ export class ResetMemory {
   readonly #streams = new Set<number>();
   readonly #streamsMax: number;
 
-  /** Remembers the last `streamsMax` streams, and at least 256. */
   constructor(streamsMax: number) {
     this.#streamsMax = Math.max(rememberedMin, streamsMax);
   }

@@ -1,4 +1,4 @@
-/** The server's side of an HTTP/2 connection: opens a stream for each request, and refuses those that it does not serve. */
+/** The server side of an HTTP/2 connection. It opens or rejects a stream for each request. */
 
 import { Connection, type ConnectionDependencies, type ConnectionOptions } from './connection.ts';
 import { errorCodes, windowMax } from './frame.ts';
@@ -10,7 +10,7 @@ export interface ServerConnectionDependencies extends ConnectionDependencies {
   readonly serve: ServeStream;
 }
 
-/** A client has opened a stream: gives it its receiver. */
+/** Handles a new stream by setting its receiver. */
 export type ServeStream = (stream: Http2Stream, head: RequestHead, session: Session) => void;
 
 export class ServerConnection extends Connection {
@@ -25,12 +25,12 @@ export class ServerConnection extends Connection {
     this.#streamsMax = options.streamsMax;
   }
 
-  /** Ends the connection once its calls are done, also those that the client has sent but that have not arrived yet (6.8). */
+  /** Closes the connection after its calls finish, including calls that are still in transit (6.8). */
   override shutdown(reason: string): void {
     if (this.#isClosing || this.isOver) return;
     this.#isClosing = true;
     this.output.goaway(windowMax, errorCodes.none, reason);
-    // When the client answers the ping, everything that it sent before it knew has arrived.
+    // Once the ping is acknowledged, every stream that the client opened before seeing the GOAWAY has arrived.
     this.life.whenHeard(() => {
       this.servedUntil = this.lastStreamId;
       this.output.goaway(this.servedUntil, errorCodes.none, reason);
@@ -42,7 +42,7 @@ export class ServerConnection extends Connection {
     if (this.servedUntil !== Number.POSITIVE_INFINITY && this.streams.size === 0) this.end();
   }
 
-  /** Both sides end a connection in the same way, because the client may have opened streams that are still on their way. */
+  /** A client's GOAWAY triggers the same graceful shutdown, because its new streams may still be in transit. */
   protected override goneAway(): void {
     this.shutdown('');
   }
@@ -51,10 +51,10 @@ export class ServerConnection extends Connection {
   protected override headerBlock(block: HeaderBlockHead, bytes: Buffer, start: number, end: number): void {
     const { streamId: id, endStream, dependsOnItself } = block;
     if (id <= this.lastStreamId || (id & 1) === 0) {
-      // Decoded even if the stream is gone, because all streams share the header table.
+      // Decode even if the stream is closed, because all streams share the header table.
       const fields = this.decoder.decode(bytes, start, end);
       const areWell = endStream && !dependsOnItself && fields !== undefined && areTrailers(fields);
-      // 8.1: trailers say nothing that gRPC asks of clients.
+      // 8.1: gRPC doesn't use request trailers, so their fields are ignored.
       const stream = this.streamOf(id);
       if (areWell) stream?.halfClose();
       else if (stream !== undefined) this.streamError(stream, errorCodes.protocol);
@@ -62,7 +62,7 @@ export class ServerConnection extends Connection {
     }
     this.lastStreamId = id;
     const head = this.#heads.read(bytes, start, end);
-    // 6.8: the client was told that this stream is not served.
+    // 6.8: the GOAWAY already excluded this stream.
     if (id > this.servedUntil) return;
     if (this.streams.size >= this.#streamsMax) this.#reject(id, errorCodes.refusedStream);
     else if (head === 'too-large') this.#reject(id, errorCodes.enhanceYourCalm);
@@ -79,7 +79,7 @@ export class ServerConnection extends Connection {
     if (endStream) stream.halfClose();
   }
 
-  /** Refuses to open a stream. Each refusal is counted, because it costs work too. */
+  /** Rejects a new stream. Rejections cost CPU too, so they count toward the reset limit. */
   #reject(id: number, code: number): void {
     this.guard.reset(this.nowMs);
     this.output.reset(id, code);

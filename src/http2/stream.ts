@@ -1,50 +1,44 @@
-/**
- * One stream of a connection (RFC 9113, section 5): its state, its two windows, and what it has to send. It is over when the
- * answer is complete: for a server when it has been sent, and for a client when it has arrived.
- */
+/** An HTTP/2 stream (RFC 9113, section 5). It closes when the response has been fully sent (server) or received (client). */
 
 import type { Socket } from 'node:net';
 import { errorCodes } from './frame.ts';
 import type { HeaderBlock } from './hpack-encoder.ts';
 import type { Output, SendingStream, Sent } from './output.ts';
 
-/** Serves a stream, and is told what its client does. */
+/** Receives the events of a stream. */
 export interface StreamReceiver {
-  /** Part of the body. Nobody else changes these bytes. Once they are used, call `credit`, so that the client may send more. */
+  /** Delivers a body chunk, which is never modified afterward. Call `credit` after consuming it, so that the peer can send more. */
   body(bytes: Buffer): void;
-  /** The client sends no more. */
+  /** Called when the peer has finished sending. */
   halfClosed(): void;
-  /** The stream is over: its last frame has left, or it was reset. Called once, and last. */
+  /** Called once, as the final event, after the last frame is flushed or the stream is reset. */
   over(code: number): void;
 }
 
-/** The connection of a stream, as its receiver knows it. */
+/** A receiver's view of the connection. */
 export interface Session {
   readonly socket: Socket;
 }
 
-/** What a stream uses of its connection. */
+/** A stream's view of the connection. */
 export interface StreamHost {
   readonly output: Output;
   readonly isServer: boolean;
-  /** What may be received ahead of a stream's reader at first. */
+  /** The initial receive window of each stream. */
   readonly streamWindow: number;
   monotonicMs(): number;
-  /** Bytes that a stream may receive ahead of its reader besides its first window, because its client is far away. 0: none now. */
+  /** Reserves extra receive window for a high-latency client. Returns 0 if none is available. */
   widening(): number;
   /**
-   * Resets the stream because its client made a mistake on it (5.4.2). Each reset is counted. Otherwise a client could start any
-   * number of calls in this way, because a stream that is reset makes room for another while its call continues (CVE-2025-8671).
+   * Resets the stream with a stream error (5.4.2), and counts the reset. Otherwise a client could start unlimited calls, because a
+   * reset frees the stream's slot while its call keeps running (CVE-2025-8671).
    */
   streamError(stream: Http2Stream, code: number): void;
-  /** The stream is over, and leaves its place to another. */
+  /** Removes a closed stream and frees its slot. */
   forget(stream: Http2Stream): void;
 }
 
-/**
- * A stream moves when it has sent this much. Less does not count, so that nobody keeps an answer in memory by taking a byte of it now and
- * then.
- */
+/** The minimum that counts as progress, so that a client can't pin a response in memory by reading one byte at a time. */
 const movedBytes = 16 * 1024;
 
 interface Piece {
@@ -55,31 +49,28 @@ interface Piece {
 
 export class Http2Stream implements SendingStream {
   readonly id: number;
-  /** What this server may send. Negative after the client has made its windows smaller. */
+  /** The send window. It can become negative if the peer reduces its initial window size. */
   sendWindow: number;
-  /** What the client may send ahead of the reader besides the first window. */
+  /** The extra receive window beyond the initial size. */
   widenedBy = 0;
-  /** The client sends no more. */
+  /** True once the peer has finished sending. */
   isHalfClosed = false;
-  /** Nothing is received or sent any more. */
   closed = false;
-  /** Monotonic milliseconds at which the other side last made room for 16 KiB more. 0: it has not yet. */
+  /** The monotonic time at which the peer last accepted another 16 KiB, or 0 if it hasn't yet. */
   movedMs = 0;
   receiver: StreamReceiver = nobody;
   readonly #host: StreamHost;
-  /** What the client may send before it hears of more room. */
   #receiveWindow: number;
-  /** What the request's content-length leaves to come. `undefined`: it had none. */
+  /** The number of body bytes still expected, or undefined if the request has no content-length. */
   #bodyLeft: number | undefined;
   #heading: HeaderBlock | undefined;
   #headingEnds = false;
   #pieces: Piece[] | undefined;
   #trailers: HeaderBlock | 'none' | undefined;
   #credited = 0;
-  /** Sent since `movedMs`. */
+  /** The number of bytes sent since `movedMs`. */
   #sentBytes = 0;
 
-  /** `contentLength`: that of the request's body, if it says one. */
   constructor(host: StreamHost, id: number, sendWindow: number, contentLength: number | undefined) {
     this.#host = host;
     this.#receiveWindow = host.streamWindow;
@@ -88,9 +79,11 @@ export class Http2Stream implements SendingStream {
     this.#bodyLeft = contentLength;
   }
 
-  // ---- what it sends ----
+  // ---- sending ----
 
-  /** Sends a whole answer if all of it may leave now; false if not. The message gets its gRPC prefix. */
+  /**
+   * Sends a complete response, adding the gRPC message prefix. Returns false and sends nothing unless all of it can go immediately.
+   */
   response(heading: HeaderBlock, message: Uint8Array, trailers: HeaderBlock): boolean {
     const { output } = this.#host;
     const length = message.length + 5;
@@ -112,14 +105,14 @@ export class Http2Stream implements SendingStream {
     return true;
   }
 
-  /** Sends the first headers: of an answer, or of a client's request. */
+  /** Sends the initial headers of a response or, on a client, of the request. */
   respond(heading: HeaderBlock, endStream: boolean): void {
     this.#heading = heading;
     this.#headingEnds = endStream;
     this.#send();
   }
 
-  /** `taken` is called when the bytes are on their way, or will never be. */
+  /** Calls `taken` when the bytes have been sent or discarded. */
   write(bytes: Uint8Array, taken?: () => void): void {
     if (this.closed) taken?.();
     else {
@@ -129,13 +122,12 @@ export class Http2Stream implements SendingStream {
     }
   }
 
-  /** Ends the stream after what was written. */
+  /** Ends the stream after all queued data. */
   finish(trailers: HeaderBlock | 'none'): void {
     this.#trailers = trailers;
     this.#send();
   }
 
-  /** Sends the next frame. */
   step(): Sent {
     const { output } = this.#host;
     if (this.closed) return 'nothing';
@@ -182,28 +174,28 @@ export class Http2Stream implements SendingStream {
   }
 
   #ended(): void {
-    // The answer is still to come.
+    // A client keeps the stream open for the response.
     if (!this.#host.isServer) return;
-    // 8.1: the answer is complete before the request is, so the client is asked to stop sending, without an error.
+    // 8.1: the response finished before the request, so reset with NO_ERROR to stop the client from sending more.
     if (!this.isHalfClosed) this.#host.output.reset(this.id, errorCodes.none);
     this.closed = true;
     this.#host.forget(this);
     this.#host.output.onceTaken(() => this.#over(errorCodes.none));
   }
 
-  /** Resets the stream (5.4.2). The name is that of node:http2. */
+  /** Resets the stream (5.4.2). The name matches node:http2. */
   close(code: number = errorCodes.none): void {
     if (this.closed) return;
     this.#host.output.reset(this.id, code);
     this.abandon(code);
   }
 
-  /** As `CallStream` asks. */
+  /** Implements `CallStream`. */
   get writableEnded(): boolean {
     return this.closed;
   }
 
-  /** The client has reset the stream, or the connection is gone: nothing more is sent. */
+  /** Closes the stream without sending a frame, after a reset or a lost connection. */
   abandon(code: number): void {
     if (this.closed) return;
     this.closed = true;
@@ -220,9 +212,9 @@ export class Http2Stream implements SendingStream {
     for (const { taken } of pieces ?? []) taken?.();
   }
 
-  // ---- what it receives ----
+  // ---- receiving ----
 
-  /** DATA of this stream: the part of `bytes` from `start` to `end`, and so much padding (6.1). */
+  /** Handles a DATA frame (6.1) whose payload is `bytes` from `start` to `end`. `padding` is a byte count. */
   receive(bytes: Buffer, start: number, end: number, padding: number): void {
     const length = end - start;
     this.#receiveWindow -= length + padding;
@@ -232,7 +224,7 @@ export class Http2Stream implements SendingStream {
     }
     if (this.#bodyLeft !== undefined) {
       this.#bodyLeft -= length;
-      // 8.1.1: a body that is longer than announced.
+      // 8.1.1: the body is longer than its content-length.
       if (this.#bodyLeft < 0) {
         this.#host.streamError(this, errorCodes.protocol);
         return;
@@ -242,10 +234,10 @@ export class Http2Stream implements SendingStream {
     if (length > 0) this.receiver.body(bytes.subarray(start, end));
   }
 
-  /** The client sends no more. */
+  /** Handles END_STREAM from the peer. */
   halfClose(): void {
     if (this.closed) return;
-    // 8.1.1: a body that is shorter than announced.
+    // 8.1.1: the body is shorter than its content-length.
     if (this.#bodyLeft !== undefined && this.#bodyLeft > 0) {
       this.#host.streamError(this, errorCodes.protocol);
       return;
@@ -255,15 +247,15 @@ export class Http2Stream implements SendingStream {
     if (!this.#host.isServer) this.abandon(errorCodes.none);
   }
 
-  /** So many bytes have been used, and the client may send as many more. */
+  /** Returns consumed bytes to the receive window. */
   credit(bytes: number): void {
     if (this.isHalfClosed || this.closed) return;
     this.#credited += bytes;
-    // The other side hears of more room in large steps, and not after each frame.
+    // Batch window updates instead of sending one per frame.
     if (this.#credited < this.#host.streamWindow >> 1) return;
     let increment = this.#credited;
     this.#credited = 0;
-    // The client has more to send than fits into its first window.
+    // The peer is using up its initial window, so try to enlarge it.
     if (this.widenedBy === 0) {
       this.widenedBy = this.#host.widening();
       increment += this.widenedBy;

@@ -1,6 +1,6 @@
 /**
- * Reads damaged copies of a store, in a process of its own because a damaged B-tree could end the process with a signal. For
- * each flip: copy the store, flip the bit, open, read everything, report what came out.
+ * For each bit flip, copies the store, flips the bit, reads every record and reports the result. This runs in a separate process,
+ * because a corrupt B-tree could crash it with a signal.
  */
 
 import { cp, mkdtemp, open, rm } from 'node:fs/promises';
@@ -25,23 +25,23 @@ export interface ReaderOrder {
   readonly path: string;
   readonly integrityCheck: 'full' | 'quick';
   readonly partitions: number;
-  /** The records as they were last written, and those that they replaced: key and CRC-32 of the record. */
+  /** Each key with the CRC-32 of its latest record and of the records that were overwritten. */
   readonly records: readonly (readonly [key: string, now: number, before: readonly number[]])[];
-  /** `none` reads an undamaged copy: the control. */
+  /** `none` is the control, which reads an intact copy. */
   readonly flips: readonly (Flip | 'none')[];
 }
 
 export interface FlipOutcome {
   readonly flip: Flip | 'none';
-  /** The code and message with which the store refused to open or to be read. */
+  /** The error, if the store failed to open or to be read. */
   readonly refused?: { readonly code: string; readonly message: string };
   readonly tailDropped: boolean;
   readonly right: number;
   readonly absent: number;
   readonly damaged: number;
-  /** An older record of the key, that had been replaced. */
+  /** The number of reads that returned an overwritten record. */
   readonly older: number;
-  /** Bytes that were never written under the key. */
+  /** The number of reads that returned bytes never written to that key. */
   readonly wrong: number;
 }
 

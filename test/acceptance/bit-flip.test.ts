@@ -1,9 +1,9 @@
 /**
- * Random single-bit flips over all files of a closed store, per engine. After each: every record that is read is right,
- * or the damage is reported (the store refuses to open, or the record reads as damaged); an older record is served only when
- * the engine said that its log lost its tail; and no process is ended by a signal.
+ * Flips random single bits in the files of a closed store, for each engine. After each flip, every record must be correct or the
+ * corruption must be reported, on open or on read. An older record is allowed only if the engine reported a truncated log. The
+ * process must never crash with a signal.
  *
- * KINDRED_BIT_FLIPS sets their number (200 take about half a minute), KINDRED_SEED the seed.
+ * KINDRED_BIT_FLIPS sets the number of flips (200 take about 30 seconds), and KINDRED_SEED sets the seed.
  */
 
 import { fork } from 'node:child_process';
@@ -35,7 +35,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
   });
   afterAll(() => rm(path, { recursive: true, force: true }));
 
-  test(`${flipCount} bit flips: nothing damaged is returned, nothing crashes`, async () => {
+  test(`${flipCount} bit flips cause no corrupt reads and no crashes`, async () => {
     const flips = await chooseFlips(path, random);
     const [control, ...outcomes] = await readFlipped({
       kind,
@@ -50,10 +50,10 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     const sum = (count: (outcome: FlipOutcome) => number): number =>
       read.reduce((all, one) => all + count(one), 0);
     console.log(
-      `${kind}, seed ${seed}: ${flips.length} flips; ${read.filter((one) => one.refused).length} refused to open, ` +
-        `${read.filter((one) => one.tailDropped).length} reported a lost tail, ` +
-        `${read.filter((one) => !one.refused && one.right === records.length).length} left every record right; ` +
-        `records damaged ${sum((one) => one.damaged)}, absent ${sum((one) => one.absent)}, older ${sum((one) => one.older)}`,
+      `${kind}, seed ${seed}: ${flips.length} flips; ${read.filter((one) => one.refused).length} failed to open, ` +
+        `${read.filter((one) => one.tailDropped).length} reported a truncated log, ` +
+        `${read.filter((one) => !one.refused && one.right === records.length).length} left every record intact; ` +
+        `records corrupt ${sum((one) => one.damaged)}, absent ${sum((one) => one.absent)}, older ${sum((one) => one.older)}`,
     );
     expect(control).toMatchObject({ flip: 'none', right: records.length, tailDropped: false });
     expect(crashes).toEqual([]);
@@ -62,14 +62,14 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(read.filter((one) => one.refused && one.refused.code !== 'damaged')).toEqual([]);
     for (const { refused: rejected } of read)
       if (rejected) expect(rejected.message).toMatch(/is damaged: .+Empty the data directory/s);
-    // The test would prove nothing if the flips had missed everything that matters.
+    // The test proves nothing if every flip was harmless.
     expect(read.filter((one) => one.refused || one.tailDropped || one.damaged > 0).length).toBeGreaterThan(
       flips.length / 20,
     );
   });
 });
 
-/** Records of all sizes, many replaced, over several runs of the engine, so that every kind of file and page exists. */
+/** Writes and overwrites records of all sizes across several restarts, so that every kind of file and page exists. */
 async function writeStore(
   kind: EngineKind,
   path: string,
@@ -97,7 +97,7 @@ async function writeStore(
   return [...sums].map(([name, all]) => [name, all.at(-1) as number, all.slice(0, -1)]);
 }
 
-/** Flips spread over all bytes of all files. */
+/** Chooses flips uniformly over the bytes of all files. */
 async function chooseFlips(path: string, random: SeededRandom): Promise<Flip[]> {
   const files: { file: string; bytes: number }[] = [];
   for (const entry of await readdir(path, { recursive: true, withFileTypes: true })) {
@@ -121,7 +121,7 @@ interface Crash {
   readonly signal: string;
 }
 
-/** Runs the reader over all flips; a flip that ends it is reported with the signal, and a new reader takes the rest. */
+/** Runs the reader on all flips. If a flip crashes it, the signal is reported and a new reader continues. */
 async function readFlipped(order: ReaderOrder): Promise<(FlipOutcome | Crash)[]> {
   const outcomes: (FlipOutcome | Crash)[] = [];
   while (outcomes.length < order.flips.length) {

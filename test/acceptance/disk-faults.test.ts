@@ -1,6 +1,6 @@
 /**
- * Real faults of the disk under both engines: a file system that fills up, and an fsync that fails once and would succeed
- * afterwards. After the fault nothing is acknowledged; what was acknowledged before it is there when the store is opened again.
+ * Tests both engines against real disk faults: a full file system, and an fsync that fails once. No write may be acknowledged after
+ * the fault, and every write acknowledged before it must survive a reopen.
  */
 
 import { execFile, spawn } from 'node:child_process';
@@ -21,7 +21,7 @@ const run = promisify(execFile);
 const writer = join(import.meta.dirname, 'faulty-disk-writer.ts');
 
 describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
-  test('a disk that fills up: no acknowledgement after it, none lost', async (context) => {
+  test('a full disk stops acknowledgments and loses no acknowledged write', async (context) => {
     const path = await mkdtemp(join(tmpdir(), 'kindred-full-disk-'));
     try {
       const mounted = await run('mount', ['-t', 'tmpfs', '-o', 'size=8m', 'tmpfs', path]).then(
@@ -44,16 +44,17 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     }
   });
 
-  test('an fsync that fails once: no acknowledgement after it, none lost', async (context) => {
+  test('a single fsync failure stops acknowledgments and loses no acknowledged write', async (context) => {
     const traceable = await run('strace', ['-o', '/dev/null', 'true']).then(
       () => true,
       () => false,
     );
-    if (!traceable) return context.skip('strace is not installed or may not trace here');
+    if (!traceable) return context.skip('strace is not installed or not permitted here');
     const path = await mkdtemp(join(tmpdir(), 'kindred-fsync-'));
     try {
       const calls = 'fsync,fdatasync,msync';
-      // Counted per thread; opening takes fewer. Only this one fails: the next would say "ok", which is the trap.
+      // The count is per thread, and opening the store uses fewer calls. Only this call fails, so a retry would falsely report
+      // success.
       const inject = `inject=${calls}:error=EIO:when=60`;
       const strace = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', `trace=${calls}`, '-e', inject];
       const outcome = await runWriter([...strace, process.execPath, writer, kind, path]);
@@ -84,7 +85,7 @@ async function runWriter(command: readonly string[]): Promise<WriterOutcome> {
     child.once('error', reject);
   });
   for await (const line of createInterface({ input: child.stdout })) {
-    // The LMDB binding prints its own complaints to standard output too.
+    // The LMDB binding also prints its own errors to stdout.
     if (line.startsWith('{"kind"')) reports.push(JSON.parse(line) as WriterReport);
   }
   const exitCode = await exited;
@@ -99,7 +100,7 @@ function expectFailStop(
   advice: string,
 ): void {
   expect(acknowledged.length).toBeGreaterThan(20);
-  // Everything that was acknowledged was so before the failure; then the 50 later writes and reads were refused.
+  // Every acknowledgment precedes the failure, and the 50 later writes and reads are all rejected.
   expect(reports.slice(acknowledged.length)).toEqual([
     { kind: 'failed', code, message: expect.stringContaining(advice) },
     { kind: 'after', acknowledged: 0, rejectedWithTheSame: 50, reads: 0 },

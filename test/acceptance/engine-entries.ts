@@ -1,4 +1,4 @@
-/** Keys, values and operations of tests, written as text. */
+/** Helpers for writing test keys, values and operations as text. */
 
 import type { EngineOperation } from '../../src/storage/engine.ts';
 

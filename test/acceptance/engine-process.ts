@@ -1,6 +1,6 @@
 /**
- * A process that holds an engine open, to be killed: reports `open`, then writes numbered keys one after another and reports
- * each as it is acknowledged. With `hold` it only keeps the store open.
+ * A child process for kill tests. It opens an engine, reports `open`, then writes numbered keys and reports each acknowledgment.
+ * With `hold`, it only keeps the store open.
  */
 
 import type { EngineKind } from '../../src/storage/engine.ts';
@@ -16,7 +16,7 @@ export interface EngineProcessOrder {
 
 export type EngineProcessReport = { readonly open: true } | { readonly acknowledged: number };
 
-// Not once(): the channel that is listened to is what keeps the process alive while it holds the store.
+// Don't use once(), because this listener keeps the process alive while it holds the store.
 process.on('message', async ({ kind, path, task, isApart }: EngineProcessOrder) => {
   const engine = await (isApart ? openApart : openEngine)({ kind, path });
   process.send?.({ open: true } satisfies EngineProcessReport);

@@ -1,4 +1,4 @@
-/** What every storage engine must do, whoever implements it (src/storage/engine.ts). Called by engines.test.ts for each. */
+/** The contract tests for storage engines (src/storage/engine.ts). engines.test.ts runs them for each engine. */
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -23,7 +23,7 @@ import { persistenceSuite } from './persistence-suite.ts';
 
 const all = { from: Uint8Array.of(0), to: Uint8Array.of(0xff, 0xff, 0xff) };
 
-/** Declares the suite for one kind of engine; `persistent` adds what only an engine with a disk can do. */
+/** Declares the suite for one engine. `persistent` adds the tests for disk-backed engines. */
 export function engineSuite(
   kind: EngineKind,
   openEngine: OpenEngine,
@@ -47,7 +47,7 @@ export function engineSuite(
     });
 
     test.each([true, false])(
-      'a written value is read back, a deleted one is absent (sync %s)',
+      'reads back a written value, and not a deleted one (sync %s)',
       async (sync) => {
         await engine.write([put('a', 'first')], { sync });
         expect(text(engine.get(bytes('a')))).toBe('first');
@@ -76,7 +76,7 @@ export function engineSuite(
       expect(await collect(engine.entries(all))).toEqual([[[...bytes('empty')], []]]);
     });
 
-    test('a value may have 8 MiB, a key 1,092 bytes', async () => {
+    test('accepts an 8 MiB value and a 1,092-byte key', async () => {
       const key = new Uint8Array(3 + 64 + 1 + 1024).fill(0xab);
       const value = new Uint8Array(8 * 2 ** 20).map((_, index) => index % 251);
       await engine.write([{ kind: 'put', key, value }], { sync: true });
@@ -92,14 +92,14 @@ export function engineSuite(
       expect(engine.get(bytes('b'))).toBeUndefined();
     });
 
-    test('a large batch is applied whole', async () => {
+    test('a large batch is applied in full', async () => {
       const operations = Array.from({ length: 5000 }, (_, index) => put(`key-${index}`, `value-${index}`));
       await engine.write(operations, { sync: true });
       expect(await collect(engine.entries(all))).toHaveLength(5000);
       expect(text(engine.get(bytes('key-4999')))).toBe('value-4999');
     });
 
-    test('a range is removed, its end left out, and it is gone after a flush and a start', async () => {
+    test('a range deletion excludes its end key, and survives a flush and a restart', async () => {
       const operations = Array.from({ length: 2_000 }, (_, index) => put(`key-${1_000 + index}`, 'value'));
       await engine.write(operations, { sync: true });
       const commit = new GroupCommit({ engine, env: systemEnv() });
@@ -116,7 +116,7 @@ export function engineSuite(
       expect(left).toEqual(['key-1000', 'key-2999']);
     });
 
-    test('the bytes that are read belong to the caller', async () => {
+    test('the caller owns the buffers that reads return', async () => {
       await engine.write([put('a', 'first'), put('b', 'x'.repeat(100_000))], { sync: true });
       const held = engine.get(bytes('a')) as Uint8Array;
       for (const [key, value] of [
@@ -136,7 +136,7 @@ export function engineSuite(
       expect(text(held)).toBe('first');
     });
 
-    test('the bytes that were written may be reused once the write has resolved', async () => {
+    test('the caller may reuse a buffer after its write resolves', async () => {
       const key = bytes('key');
       const value = bytes('value');
       await engine.write([{ kind: 'put', key, value }], { sync: false });
@@ -145,7 +145,7 @@ export function engineSuite(
       expect(text(engine.get(bytes('key')))).toBe('value');
     });
 
-    test('a range takes its start and leaves out its end, up to the limit', async () => {
+    test('a range includes its start, excludes its end, and respects the limit', async () => {
       await engine.write(
         ['a', 'b', 'c', 'd', 'e'].map((key) => put(key, key)),
         { sync: true },
@@ -163,7 +163,7 @@ export function engineSuite(
       expect(await keys('a', 'z', 0)).toBe('');
     });
 
-    test('a range is read backwards from before its end, whether a key is there or not', async () => {
+    test('a reverse range starts before its end key, whether or not that key exists', async () => {
       await engine.write(
         ['a', 'b', 'c', 'd', 'e'].map((key) => put(key, key)),
         { sync: true },
@@ -179,7 +179,7 @@ export function engineSuite(
       expect(await keys('b', 'b')).toBe('');
     });
 
-    test('several ranges are read in one go, near each other or far apart, as of one moment', async () => {
+    test('reads several adjacent or distant ranges from one snapshot', async () => {
       const named = (index: number): string => String(index).padStart(4, '0');
       const keys = Array.from({ length: 1500 }, (_, index) => named(index * 3));
       await engine.write(
@@ -206,7 +206,7 @@ export function engineSuite(
       }
     });
 
-    test('a range may be asked for its keys alone', async () => {
+    test('a range can return keys only', async () => {
       await engine.write([put('a', '1'), put('b', '2'), put('c', '3')], { sync: false });
       const keys: string[] = [];
       for await (const [key] of engine.entries({ from: bytes('a'), to: bytes('c'), keysOnly: true }))
@@ -214,7 +214,7 @@ export function engineSuite(
       expect(keys).toEqual(['a', 'b']);
     });
 
-    test('an iteration shows one moment, whatever is written meanwhile', async () => {
+    test('an iterator reads a snapshot despite concurrent writes', async () => {
       const before = Array.from({ length: 2000 }, (_, index) => `key-${String(index).padStart(5, '0')}`);
       await engine.write(
         before.map((key) => put(key, 'old')),
@@ -240,7 +240,7 @@ export function engineSuite(
       expect(text(engine.get(bytes('key-00000')))).toBe('new');
     });
 
-    test('an iteration may be left early, and several may run at once', async () => {
+    test('iterators can stop early and run concurrently', async () => {
       await engine.write([put('a', '1'), put('b', '2'), put('c', '3')], { sync: false });
       for await (const [key] of engine.entries(all)) {
         if (text(key) === 'a') break;
@@ -252,7 +252,7 @@ export function engineSuite(
       expect(nested.join(' ')).toBe('aa ab ac ba bb bc ca cb cc');
     });
 
-    test('its size grows with what is stored', async () => {
+    test('the reported size grows with the data', async () => {
       const before = await engine.sizeBytes();
       await engine.write([{ kind: 'put', key: bytes('big'), value: Buffer.alloc(500_000, 'random?') }], {
         sync: true,
@@ -260,7 +260,7 @@ export function engineSuite(
       expect(await engine.sizeBytes()).toBeGreaterThan(before + 1000);
     });
 
-    test('flushed: what was written without sync is still there, and writing goes on', async () => {
+    test('a flush keeps unsynced writes, and later writes succeed', async () => {
       await engine.write([put('a', '1')], { sync: false });
       await engine.flush();
       await engine.flush();
@@ -269,7 +269,7 @@ export function engineSuite(
       expect(text(engine.get(bytes('b')) as Uint8Array)).toBe('2');
     });
 
-    test('closed: everything is refused, closing again is not', async () => {
+    test('a closed engine rejects every operation except close', async () => {
       await engine.write([put('a', '1')], { sync: false });
       const iteration = engine.entries(all)[Symbol.asyncIterator]();
       await iteration.next();
@@ -282,7 +282,7 @@ export function engineSuite(
       await engine.close();
     });
 
-    test('closing waits for the writes that were begun', async () => {
+    test('closing waits for in-flight writes', async () => {
       const writes = Array.from({ length: 20 }, (_, index) =>
         engine.write([put(`key-${index}`, '1')], { sync: true }),
       );
@@ -290,7 +290,7 @@ export function engineSuite(
       for (const result of await Promise.allSettled(writes)) expect(result.status).toBe('fulfilled');
     });
 
-    test('any sequence of operations leaves what a sorted list would hold', async () => {
+    test('any sequence of operations matches a sorted list model', async () => {
       await fc.assert(
         fc.asyncProperty(fc.array(step, { maxLength: 25 }), async (steps) => {
           const folder = await mkdtemp(join(tmpdir(), 'kindred-engine-'));
@@ -333,7 +333,7 @@ type Step =
     }
   | { readonly kind: 'reopen' };
 
-/** Few bytes, so that keys meet; the extremes among them. */
+/** Short keys, so that they collide, including the extreme byte values. */
 const key: fc.Arbitrary<Uint8Array> = fc
   .array(fc.constantFrom(0, 1, 0x61, 0x7f, 0x80, 0xfe), { minLength: 1, maxLength: 3 })
   .map((list) => Uint8Array.from(list));
@@ -368,7 +368,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('reopen' as const) }) },
 );
 
-/** The dumb twin: a list that is sorted when it is looked at. */
+/** The reference model: a list that is sorted on every read. */
 class SortedDuplicate {
   #entries: [Uint8Array, Uint8Array][] = [];
 

@@ -6,6 +6,6 @@ engineSuite('memory', openEngine, { persistent: false });
 engineSuite('lsm', openEngine, { persistent: true });
 engineSuite('lsm', openApart, {
   persistent: true,
-  name: 'lsm with all values in files of their own',
+  name: 'lsm with all values in separate files',
 });
 engineSuite('btree', openEngine, { persistent: true });

@@ -1,6 +1,6 @@
 /**
- * Writes records through the record store until the disk fails, as a node would with eight requests at a time, and says on
- * standard output, one JSON line each, what was acknowledged and how it ended. After the failure it goes on asking.
+ * Writes through the record store, eight requests at a time, until the disk fails, and then keeps sending requests. Prints each
+ * acknowledgment and the final outcome to stdout as JSON lines.
  */
 
 import { crc32 } from 'node:zlib';
@@ -22,7 +22,7 @@ export type WriterReport =
 
 export const writerPartition: PartitionId = partitionId(3);
 
-/** The record that the writer stores under a number. */
+/** Returns the record that the writer stores for `number`. */
 export function recordOf(number: number): Uint8Array {
   return Buffer.alloc(1000 + (number % 500), `record ${number} `);
 }
@@ -55,7 +55,7 @@ async function main(kind: EngineKind, path: string): Promise<void> {
     }
   }
   report({ kind: 'after', ...after });
-  // As a node does: no clean close of a store that failed. A reader that is slow still gets every line.
+  // Like a node, exit without closing the failed store. Flush stdout first, so that a slow reader gets every line.
   process.stdout.write('', () => process.exit(74));
 }
 

@@ -1,6 +1,6 @@
 /**
- * What every `Network` must do, and what links and servers do on top of it. The network in memory and the one over sockets
- * pass the same tests, so that what the simulator finds is true of real nodes.
+ * The contract tests for `Network` and for the links and servers built on it. The in-memory and socket networks pass the same
+ * tests, so that simulation results apply to real nodes.
  */
 
 import { frameStreams } from './network/frame-streams.ts';

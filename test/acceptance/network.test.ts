@@ -1,4 +1,4 @@
-/** Both networks pass the one suite. */
+/** Runs the network suite against the in-memory and socket networks. */
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,11 +22,11 @@ networkSuite('memory', async (): Promise<NetworkHarness> => {
     async until(condition, what) {
       for (let stepsMs = 0; stepsMs < 60_000; stepsMs++) {
         env.advance(1);
-        // Promises of the code under test go on here.
+        // Let pending promises in the code under test run.
         await Promise.resolve();
         if (condition()) return;
       }
-      throw new Error(`a minute of fake time passed without ${what}`);
+      throw new Error(`timed out after a minute of fake time waiting for ${what}`);
     },
     async close() {
       env.advance(10_000);
@@ -38,7 +38,7 @@ networkSuite('grpc', () => overSockets(undefined));
 
 networkSuite('grpc over TLS', async () => {
   const authority = await TestAuthority.create();
-  // All nodes of a test are in one process, with one certificate.
+  // All nodes in a test share one process and one certificate.
   const hosts = Array.from({ length: 10 }, (_, index) => `n${index}`);
   const own = await authority.issue('node', 'all', { hosts });
   const secure = await secureTestSockets({ authority, own, template: '{id}' });
@@ -64,7 +64,7 @@ async function overSockets(
       for (const startedMs = env.clock.monotonicMs(); ; ) {
         await sleep(2);
         if (condition()) return;
-        if (env.clock.monotonicMs() - startedMs > 60_000) throw new Error(`a minute passed without ${what}`);
+        if (env.clock.monotonicMs() - startedMs > 60_000) throw new Error(`timed out after a minute waiting for ${what}`);
       }
     },
     async close() {
@@ -79,7 +79,7 @@ interface Proxy extends Route {
   close(): Promise<void>;
 }
 
-/** Passes TCP bytes on to `port`, until it is cut. */
+/** Opens a TCP proxy to `port` whose connections can be cut. */
 async function openProxy(port: number): Promise<Proxy> {
   const sockets = new Set<Socket>();
   const server: Server = createServer((from) => {
@@ -99,7 +99,7 @@ async function openProxy(port: number): Promise<Proxy> {
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = server.address();
-  if (address === null || typeof address === 'string') throw new Error('a TCP server has a port');
+  if (address === null || typeof address === 'string') throw new Error('the TCP server has no port');
   return {
     address: { host: '127.0.0.1', port: address.port },
     cut() {

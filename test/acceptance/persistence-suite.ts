@@ -1,4 +1,4 @@
-/** What an engine with a disk must do besides: keep what it has acknowledged, whoever ends its process. */
+/** Additional contract tests for disk-backed engines, which must keep acknowledged writes however the process exits. */
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -26,7 +26,7 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
     await rm(path, { recursive: true, force: true });
   });
 
-  test.each([true, false])('what was written is there after closing and opening (sync %s)', async (sync) => {
+  test.each([true, false])('writes survive a close and reopen (sync %s)', async (sync) => {
     const first = await openEngine({ kind, path });
     await first.write([put('a', '1'), put('b', '2'), remove('a')], { sync });
     await first.close();
@@ -48,7 +48,7 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
             if ('acknowledged' in report) acknowledged = report.acknowledged;
             if (acknowledged >= 200 + round * 100) resolve();
           });
-          child?.on('exit', () => reject(new Error('the process ended by itself')));
+          child?.on('exit', () => reject(new Error('the process exited unexpectedly')));
         });
         await kill(child);
         const engine = await openEngine({ kind, path });
@@ -61,11 +61,11 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
     },
   );
 
-  test('a second process is refused with the path and the holder, until the holder is killed', async () => {
+  test('rejects a second process with the path and the lock holder, until the holder is killed', async () => {
     child = start({ kind, path, task: 'hold', isApart });
     await new Promise<void>((resolve, reject) => {
       child?.once('message', () => resolve());
-      child?.once('exit', () => reject(new Error('the process ended by itself')));
+      child?.once('exit', () => reject(new Error('the process exited unexpectedly')));
     });
     const rejection = await openEngine({ kind, path }).then(
       () => undefined,
@@ -81,14 +81,14 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
     await engine.close();
   });
 
-  test('the same process cannot open it twice either', async () => {
+  test('one process cannot open a store twice', async () => {
     const engine = await openEngine({ kind, path });
     await expect(openEngine({ kind, path })).rejects.toMatchObject({ code: 'locked' });
     await engine.write([put('still', 'works')], { sync: true });
     await engine.close();
   });
 
-  test('a directory made by the other engine is refused', async () => {
+  test('rejects a directory created by the other engine', async () => {
     const engine = await openEngine({ kind, path });
     await engine.close();
     const other = kind === 'lsm' ? 'btree' : 'lsm';
@@ -98,7 +98,7 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
     });
   });
 
-  test('a path that cannot be made is an input-output error', async () => {
+  test('reports an I/O error if the path cannot be created', async () => {
     const file = join(path, 'file');
     await writeFile(file, '');
     await expect(openEngine({ kind, path: join(file, 'data') })).rejects.toMatchObject({ code: 'io-error' });

@@ -1,4 +1,4 @@
-/** How even real tables are, and how little moves when a node joins: 3 to 100 nodes at 160 virtual nodes each, N = 3. */
+/** Tests placement balance, and data movement when a node joins, for 3 to 100 nodes with 160 virtual nodes each and N = 3. */
 
 import { expect, test } from 'vitest';
 import { type NodeId, nodeId, partitionId } from '../../src/core/identity.ts';
@@ -17,7 +17,7 @@ function build(nodes: number, partitions: number): Placement {
   return new Placement({ version: 1, members, replication, partitions }, replication, hash);
 }
 
-/** The nodes that get a copy they had not, one entry for each copy. */
+/** Returns the receiving node of each replica that moved. */
 function moves(before: Placement, after: Placement): NodeId[] {
   const receivers: NodeId[] = [];
   for (let i = 0; i < before.layout.partitions; i++) {
@@ -56,7 +56,7 @@ test('most loaded / mean is at most 1.06, and a new node moves at most 1.2 x K/N
     const where = `${row.nodes} nodes`;
     expect(row.mostLoadedOverMean, where).toBeLessThanOrEqual(1.06);
     expect(row.movedOverIdeal, where).toBeLessThanOrEqual(1.2);
-    // What does not go to the new node is what the tighter bound makes the old ones pass on among themselves.
+    // The remaining moves are between existing nodes, caused by the tighter load bound.
     expect(row.toNewNode, where).toBeGreaterThanOrEqual(0.85);
   }
 });

@@ -1,4 +1,4 @@
-/** A data directory that is a copy of another one is told from the original, with both engines, on this file system. */
+/** Tests that both engines detect a copied data directory on the local file system. */
 
 import { cp, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,7 @@ import { systemEnv } from '../../src/env/system-env.ts';
 import { openDataStore } from '../../src/storage/data-store.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 
-/** What one run of a store says of itself. */
+/** The state that a store reports when it is opened. */
 interface Run {
   readonly replica: number;
   readonly former: number | undefined;
@@ -50,7 +50,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
   const copy = (from: string, to: string): Promise<void> =>
     cp(from, to, { recursive: true, preserveTimestamps: true, force: true });
 
-  test('a directory that stays, and one that is moved, keep their replica id', async () => {
+  test('a directory keeps its replica ID when it is reopened or moved', async () => {
     const first = await run();
     expect(await run()).toMatchObject({ replica: first.replica, former: undefined });
     await rename(data, backup);
@@ -58,7 +58,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(await readdir(join(backup, 'mark'))).toHaveLength(1);
   });
 
-  test('a copy takes a new replica id and keeps it, and the original keeps its own', async () => {
+  test('a copy gets a new, stable replica ID, and the original keeps its ID', async () => {
     const first = await run();
     await copy(data, backup);
     const restored = await run(backup);
@@ -68,7 +68,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(await run()).toMatchObject({ replica: first.replica, former: undefined });
   });
 
-  test('a directory that was deleted and restored takes a new one', async () => {
+  test('a directory that was deleted and restored gets a new replica ID', async () => {
     const first = await run();
     await copy(data, backup);
     await run();
@@ -77,7 +77,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(await run()).toMatchObject({ former: first.replica });
   });
 
-  test('a directory over which an older copy was laid takes a new one', async () => {
+  test('a directory overwritten by an older copy gets a new replica ID', async () => {
     const first = await run();
     await copy(data, backup);
     const second = await run();
@@ -87,7 +87,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(await run()).toMatchObject({ former: first.replica });
   });
 
-  test('a store whose mark is gone takes a new one', async () => {
+  test('a store without its marker file gets a new replica ID', async () => {
     const first = await run();
     await rm(join(data, 'mark'), { recursive: true });
     expect(await run()).toMatchObject({ former: first.replica });

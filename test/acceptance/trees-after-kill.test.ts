@@ -1,4 +1,7 @@
-/** What a killed process leaves of its trees on a real disk is never stale. Of losses of power tells test/property/replica-trees.test.ts. */
+/**
+ * Tests that a killed process never leaves stale Merkle trees on a real disk. For power loss, see
+ * test/property/replica-trees.test.ts.
+ */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,7 +15,7 @@ import { TreeNode } from '../support/services/tree-node.ts';
 const script = join(import.meta.dirname, '../support/services/tree-writer-process.ts');
 const kills = 6;
 
-test('after a kill the stored trees are true, and the others are made again', async () => {
+test('after a kill, stored trees are correct and missing trees are rebuilt', async () => {
   const path = await mkdtemp(join(tmpdir(), 'kindred-trees-'));
   let stored = 0;
   let unbuilt = 0;
@@ -28,7 +31,7 @@ test('after a kill the stored trees are true, and the others are made again', as
         unbuilt += node.trees.progress.unbuilt;
         await node.rest();
         expect(node.leaves()).toEqual(await node.leavesOnDisk());
-        // Also against a walk over those that were not read because they were stored.
+        // Also verify the trees that were loaded from disk against a scan of their partitions.
         for (let turn = 0; turn < node.trees.progress.partitions; turn++) {
           node.fire('rebuild');
           await node.rest();
@@ -42,7 +45,7 @@ test('after a kill the stored trees are true, and the others are made again', as
   } finally {
     await rm(path, { recursive: true, force: true });
   }
-  // Else nothing was put to the proof.
+  // Otherwise the test proves nothing.
   expect(stored).toBeGreaterThan(0);
   expect(unbuilt).toBeGreaterThan(0);
 });

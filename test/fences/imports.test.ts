@@ -1,4 +1,4 @@
-/** Every rule of `.dependency-cruiser.cjs` reports a planted violation by its name, and nothing else. */
+/** Checks that each rule in `.dependency-cruiser.cjs` reports its planted violation and nothing else. */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
@@ -14,9 +14,9 @@ import { lawful, plant, type Sources } from './planted.ts';
 interface Planting {
   readonly rule: string;
   readonly file: string;
-  /** The import, as the file writes it. */
+  /** The import specifier as written in the file. */
   readonly imports: string;
-  /** What the report names; a pattern where it depends on the machine. */
+  /** The expected target in the report. It is a pattern because some paths depend on the machine. */
   readonly reported: RegExp;
 }
 
@@ -77,22 +77,22 @@ const plantings: readonly Planting[] = [
   { rule: 'imports-resolve', file: 'src/replica/p26.ts', imports: './missing.ts', reported: /missing[.]ts$/ },
 ];
 
-/** A planting that imports `target` below src, which is how the report names it. */
+/** Returns a violation that imports `target`, a path relative to src. */
 function shell(rule: string, file: string, target: string): Planting {
   const up = '../'.repeat(file.split('/').length - 2);
   return { rule, file, imports: up + target, reported: new RegExp(`^src/${target}$`) };
 }
 
-/** All plantings, as imports of values or of types only: both count. */
+/** Returns all violations as value imports or as type-only imports. The rules apply to both. */
 function planted(form: 'value' | 'type'): Sources {
   const text = form === 'value' ? 'import * as planted' : 'import type * as planted';
   const use = form === 'value' ? 'export const use: unknown = planted;' : 'export type Use = typeof planted;';
   const sources = plantings.map(({ file, imports }) => [file, `${text} from '${imports}';\n\n${use}\n`]);
-  // The way back of the cycle, which is reported once.
+  // This import closes the cycle, which is reported once.
   return { ...Object.fromEntries(sources), 'src/replica/p25.ts': `${text} from './p24.ts';\n\n${use}\n` };
 }
 
-test('the lawful tree passes, with every file seen', async () => {
+test('a valid tree passes, and every file is checked', async () => {
   await using tree = await plant(lawful);
   expect(await checkImports(tree.folder)).toMatchObject({
     kind: 'passed',
@@ -100,7 +100,7 @@ test('the lawful tree passes, with every file seen', async () => {
   });
 });
 
-test('every rule has a planting', () => {
+test('every rule has a planted violation', () => {
   const { forbidden } = createRequire(import.meta.url)(join(root, '.dependency-cruiser.cjs')) as {
     forbidden: readonly { readonly name: string }[];
   };
@@ -131,11 +131,11 @@ describe.each(['value', 'type'] as const)('planted as %s imports', (form) => {
   });
 });
 
-test('a file that was not looked at fails the check', () => {
+test('the check fails if a file was skipped', () => {
   expect(filesNotCruised(['src/a.ts', 'src/b.ts'], { files: ['src/a.ts'], dependencies: 1 })).toContain(
     'src/b.ts',
   );
   expect(filesNotCruised([], { files: [], dependencies: 0 })).toContain('0 of 0');
-  expect(filesNotCruised(['src/a.ts'], { files: ['src/a.ts'], dependencies: 0 })).toContain('not one import');
+  expect(filesNotCruised(['src/a.ts'], { files: ['src/a.ts'], dependencies: 0 })).toContain('no imports');
   expect(filesNotCruised(['src/a.ts'], { files: ['src/a.ts'], dependencies: 1 })).toBeUndefined();
 });

@@ -1,9 +1,9 @@
-/** Biome and the compiler report what `biome.json`, `tools/no-ambient.grit` and `src/core/tsconfig.json` forbid. */
+/** Checks that Biome and the compiler enforce `biome.json`, `tools/no-ambient.grit` and `src/core/tsconfig.json`. */
 import { beforeAll, describe, expect, test } from 'vitest';
 import { runCommand } from '../../tools/command.ts';
 import { lawful, plant, type Sources } from './planted.ts';
 
-/** Files that break one rule in one statement each, with the name under which it is reported. */
+/** Each file violates the named rule exactly once. */
 const plantings: readonly { readonly rule: string; readonly file: string; readonly text: string }[] = [
   ambient('src/replica/a1.ts', 'Date.now()'),
   ambient('src/replica/a2.ts', 'new Date()'),
@@ -93,7 +93,7 @@ function planted(): Sources {
   return Object.fromEntries(plantings.map(({ file, text }) => [file, text]));
 }
 
-/** Rule and file of each diagnostic that fails the check. */
+/** Returns the rule and file of each failing diagnostic. */
 async function lint(folder: string): Promise<string[]> {
   const args = ['check', '--error-on-warnings', '--reporter=github', '--max-diagnostics=none', 'src'];
   const { output } = await runCommand('biome', args, { folder });
@@ -102,7 +102,7 @@ async function lint(folder: string): Promise<string[]> {
   );
 }
 
-test('the lawful tree passes', async () => {
+test('a valid tree passes', async () => {
   await using tree = await plant(lawful);
   expect(await lint(tree.folder)).toEqual([]);
 });
@@ -147,7 +147,7 @@ test.each([
   expect(output).toMatch(new RegExp(`^src/core/p[.]ts.*Cannot find name '${name}'`, 'm'));
 });
 
-test('the lawful core compiles', async () => {
+test('a valid core compiles', async () => {
   await using tree = await plant(lawful);
   expect(await runCommand('tsc', ['-p', 'src/core'], { folder: tree.folder })).toMatchObject({ exitCode: 0 });
 });

@@ -1,13 +1,13 @@
 /**
- * A small tree of sources that keeps every rule, under the configuration files of this repository, into which a test
- * plants violations. It is a tree of its own so that it stays small and a violation cannot hide among real files.
+ * A small valid source tree that uses this repository's configuration, and in which tests plant violations. It is separate from the
+ * real tree, so that it stays small and violations can't hide among real files.
  */
 import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { root } from '../../tools/command.ts';
 
-/** Sources by their path from the root of the tree. */
+/** File contents, keyed by path from the root of the tree. */
 export type Sources = Readonly<Record<string, string>>;
 
 const configuration = [
@@ -19,7 +19,7 @@ const configuration = [
   'src/core/tsconfig.json',
 ];
 
-/** One file a folder, each importing all that its folder may. */
+/** A file for each folder, importing everything that the folder is allowed to. */
 export const lawful: Sources = {
   'src/core/clock.ts': `export const start: number = 0;\n`,
   'src/core/tally.ts': `import { start } from './clock.ts';\n\nexport const tally: number = start + 1;\n`,
@@ -79,7 +79,7 @@ export const node: unknown = [get, replica];
   'src/main.ts': `import { serve } from './cli/serve.ts';\n\nexport const main: unknown = serve;\n`,
 };
 
-/** Writes `sources` and the configuration into a new folder, which is removed when disposed of. */
+/** Writes `sources` and the configuration to a temporary folder, which is removed on disposal. */
 export async function plant(sources: Sources): Promise<AsyncDisposable & { readonly folder: string }> {
   const folder = await mkdtemp(join(tmpdir(), 'kindred-fences-'));
   for (const [path, text] of Object.entries(sources)) {

@@ -1,9 +1,9 @@
 /**
- * `npm run fuzz`: hostile bytes against the client port of a real `kindred server`.
+ * `npm run fuzz` sends malformed input to the client port of a real `kindred server`.
  *
  *     node test/fuzz/main.ts [--cases 100000] [--seed 1] [--from 0] [--concurrency 64]
  *
- * Prints how the cases ended. Exit code 1 when anything happened that must not; the seed and the case repeat it.
+ * Prints a count of each outcome, and exits with 1 on any violation. The seed and the case number reproduce a failure.
  */
 
 import { parseArgs } from 'node:util';
@@ -21,7 +21,7 @@ const { values } = parseArgs({
 const [cases, seed, from, concurrency] = [values.cases, values.seed, values.from, values.concurrency].map(
   (text) => {
     const value = Number(text);
-    if (!Number.isSafeInteger(value) || value < 0) throw new Error(`${text} is no whole number`);
+    if (!Number.isSafeInteger(value) || value < 0) throw new Error(`${text} is not a non-negative integer`);
     return value;
   },
 ) as [number, number, number, number];

@@ -1,9 +1,9 @@
-/** Damage to bytes, of the kinds that protobuf decoders meet: flips, cuts, repeats, and varints that lie. */
+/** Byte mutations that stress protobuf decoders: bit flips, truncation, repetition and invalid varints. */
 
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { bytesOf } from './valid-requests.ts';
 
-/** One to four changes to `message`. */
+/** Applies one to four mutations to `message`. */
 export function mutate(message: Uint8Array, random: SeededRandom): Uint8Array {
   let bytes = message;
   for (let change = random.between(1, 4); change > 0; change--) bytes = mutateOnce(bytes, random);
@@ -15,7 +15,7 @@ const interesting: readonly (readonly number[])[] = [
   [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01], // 2^64 - 1
   [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f], // 2^53 - 1
   [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10], // 2^53
-  [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80], // endless
+  [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80], // unterminated varint
   [0x80, 0x80, 0x80, 0x80, 0x08], // 2^31
   [0x00],
   [0x0b], // start of a group

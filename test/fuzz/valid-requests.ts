@@ -1,4 +1,4 @@
-/** Valid requests of every method on the client port: what the fuzzer starts from. */
+/** The fuzzer's starting inputs: valid requests for every method on the client port. */
 
 import { AccessServiceDefinition } from '../../src/gen/kindred/v1/access.ts';
 import { BucketServiceDefinition } from '../../src/gen/kindred/v1/bucket.ts';
@@ -13,11 +13,11 @@ import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 
-/** One request as it goes on the wire. */
+/** An encoded request. */
 export interface ValidRequest {
   readonly path: string;
   readonly message: Uint8Array;
-  /** The method takes a stream of requests: the message may be sent several times. */
+  /** True if the method accepts a request stream, so the message may be sent several times. */
   readonly isStream: boolean;
 }
 
@@ -48,7 +48,7 @@ const definitions = [
   WatchServiceDefinition,
 ] as const;
 
-/** Paths of all methods that requests are made for. */
+/** The paths of all fuzzed methods. */
 export const fuzzedPaths: readonly string[] = [
   ...definitions.flatMap((definition) =>
     Object.values(definition.methods).map((method) => `/${definition.fullName}/${method.name}`),
@@ -59,7 +59,9 @@ export const fuzzedPaths: readonly string[] = [
   '/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo',
 ];
 
-/** A request that the server must carry out or refuse by name. `contexts` are tokens of earlier answers. */
+/**
+ * Returns a request that the server must execute or reject with a specific error. `contexts` holds tokens from earlier responses.
+ */
 export function validRequest(random: SeededRandom, contexts: readonly Uint8Array[]): ValidRequest {
   const path = random.pick(fuzzedPaths);
   const isStream = /Pipeline$|Import$/.test(path) || path.includes('reflection');
@@ -73,7 +75,7 @@ export function validRequest(random: SeededRandom, contexts: readonly Uint8Array
       return { path, message, isStream };
     }
   }
-  // Health names a service in field 1; reflection asks for a file in 3, a symbol in 4, everything in 7.
+  // Health takes a service name in field 1. Reflection takes a file in field 3, a symbol in 4, and a list request in 7.
   const field = path.includes('Health') ? 1 : random.pick([3, 4, 7]);
   const text = random.pick([
     '',
@@ -212,7 +214,7 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { lost: random.pick([[], ['n9']]), confirm: random.pick(['', 'fuzzed']) };
     case 'CreateBucket':
     case 'UpdateBucket':
-      // No other requests use it.
+      // No other request uses this bucket.
       return { name: random.pick(['', 'fuzzed']), settings: { ttl_ms: random.pick(['', '1000', '{']) } };
     case 'DeleteBucket':
       return { name: random.pick(['', 'default', 'fuzzed']) };
@@ -226,11 +228,11 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
     case 'ExportConfiguration':
       return {};
     default:
-      throw new Error(`no requests are made for ${method}: add it here`);
+      throw new Error(`no request generator for ${method}: add one here`);
   }
 }
 
-/** Of one writer, with gaps and errors. */
+/** Returns a record from a single writer that may contain gaps and errors. */
 function exportedRecordOf(random: SeededRandom): object {
   const dot = (): object => ({ replica: random.below(3), epoch: 1, counter: random.below(4) });
   const writtenAt = { seconds: 1_700_000_000, nanos: 0 };
@@ -239,7 +241,7 @@ function exportedRecordOf(random: SeededRandom): object {
   return { key: keyOf(random), clock: { entries: [dot()] }, versions: [{ version, mergeState }] };
 }
 
-/** Never one that would refuse other requests. */
+/** Returns an access change that can't cause other requests to be rejected. */
 function accessChangeOf(random: SeededRandom): object {
   const grants = [
     { verbs: [random.below(8)], bucket: random.pick(['', '*']), keyPrefix: bytesOf(random, 2) },
@@ -332,7 +334,7 @@ function strengthOf(random: SeededRandom): object | undefined {
   ] as const);
 }
 
-/** Few keys, so that requests meet. */
+/** Uses few keys, so that requests collide. */
 function keyOf(random: SeededRandom): { bucket: string; key: Uint8Array } {
   return { bucket: random.percent(5) ? 'default' : '', key: Buffer.from(`fuzz-${random.below(50)}`) };
 }

@@ -1,7 +1,7 @@
 /**
- * What a hostile or broken client may send to the client port, against a real server process: mutations of valid requests
- * of every method, gRPC frames that lie, and raw HTTP/2 frames. Every call must end with a status that gRPC defines and
- * that is no defect, every connection must answer or close, the process must live, and a proper put and get must work.
+ * Fuzzes the client port of a real server process with mutated requests for every method, invalid gRPC frames and raw HTTP/2
+ * frames. Every call must end with a valid gRPC status other than an internal error, and every connection must respond or close.
+ * The process must survive, and a valid put and get must still work.
  */
 
 import { type ClientHttp2Session, connect as connectHttp2, type OutgoingHttpHeaders } from 'node:http2';
@@ -23,45 +23,43 @@ import { bytesOf, fuzzedPaths, validRequest } from './valid-requests.ts';
 
 export interface FuzzTarget {
   readonly port: number;
-  /** Resolves with what became of the process, when it ends. */
+  /** Resolves with the exit code or signal when the process ends. */
   readonly exited: Promise<number | string>;
 }
 
 export interface FuzzOptions {
   readonly cases: number;
   readonly seed: number;
-  /** The number of the first case, to repeat one. Default 0. */
+  /** The number of the first case, for reproducing a failure. Defaults to 0. */
   readonly from?: number;
-  /** Cases at once. */
+  /** The number of concurrent cases. */
   readonly concurrency?: number;
   readonly onProgress?: (done: number) => void;
 }
 
 export interface FuzzResult {
   readonly cases: number;
-  /** How often each outcome came: `grpc 3`, `http 415`, `reset`, `raw closed`, `raw answered`. */
+  /** The count of each outcome, such as `grpc 3`, `http 415`, `reset`, `raw closed` or `raw answered`. */
   readonly outcomes: ReadonlyMap<string, number>;
-  /** What must not be: with the number of the case, which repeats it under the same seed. */
+  /** The violations found. Each includes its case number, which reproduces it with the same seed. */
   readonly problems: readonly string[];
 }
 
-/** An answer must have come after this. */
 const responseWithinMs = 15_000;
-/** Streams that the server ends only with the client (what is watched) are let go after this. */
+/** Watch streams never end on their own, so they are canceled after this time. */
 const watchMs = 50;
 const sessionCount = 8;
 const problemsMax = 20;
 const resourceExhausted = '8';
-/** So often in a row a busy node may refuse a proper call. */
+/** The number of consecutive times that a busy node may reject a valid call. */
 const rejectionsMax = 100;
-/** A proper put and get is made after this many cases. */
+/** The number of cases between checks with a valid put and get. */
 const checkEvery = 1_000;
 
 export async function runFuzz(target: FuzzTarget, options: FuzzOptions): Promise<FuzzResult> {
   return await new Fuzzer(target, options).run();
 }
 
-/** How a call ended. */
 interface Ending {
   readonly httpStatus: number | undefined;
   readonly grpcStatus: string | undefined;
@@ -104,7 +102,7 @@ class Fuzzer {
     };
     await Promise.all(Array.from({ length: concurrency }, work));
     await this.#properCalls();
-    if (this.#exited !== undefined) this.#problem('the end', `the process has ended: ${this.#exited}`);
+    if (this.#exited !== undefined) this.#problem('the end', `the process exited: ${this.#exited}`);
     for (const session of this.#sessions) session?.destroy();
     return { cases: this.#done, outcomes: this.#outcomes, problems: this.#problems };
   }
@@ -131,7 +129,7 @@ class Fuzzer {
     }
   }
 
-  /** Tokens of real answers get further into the server than random bytes do. */
+  /** Saves context tokens from responses, because they reach more server code than random bytes. */
   #keepContext(message: Buffer): void {
     const { context } = PutResponse.decode(message);
     if (this.#contexts.length < 100) this.#contexts.push(new Uint8Array(context));
@@ -193,9 +191,9 @@ class Fuzzer {
     if (random.percent(10))
       headers['grpc-previous-rpc-attempts'] = random.pick(['1', '-1', 'x', '99999999999999']);
     const ending = await this.#call(headers, splitUp(Buffer.concat(chunks), random), path);
-    // A path without a slash in front is an error of HTTP/2 already.
+    // A path without a leading slash is already an HTTP/2 error.
     const mayReset = headers[':path'] === '*';
-    this.#check(index, `${path} with a frame that lies`, ending, { mayReset });
+    this.#check(index, `${path} with an invalid frame`, ending, { mayReset });
   }
 
   // ---- raw HTTP/2 ----------------------------------------------------------------------------
@@ -218,7 +216,7 @@ class Fuzzer {
     const how = await this.#rawConnection(bytes, ping);
     this.#count(`raw ${how}`);
     if (how === 'silent')
-      this.#problem(`case ${index}`, 'a connection neither answered its ping nor was closed');
+      this.#problem(`case ${index}`, 'the connection neither acknowledged a ping nor closed');
   }
 
   #rawConnection(bytes: Buffer, ping: Buffer): Promise<'answered' | 'closed' | 'cut-off' | 'silent'> {
@@ -232,8 +230,8 @@ class Fuzzer {
         socket.destroy();
         resolve(how);
       };
-      // What was sent may be the beginning of a frame: the server then waits for the rest, and so it should. Ending our half
-      // tells it that there is none.
+      // The input may end in a partial frame, in which case the server correctly waits for the rest. Half-close the socket to
+      // signal that no more is coming.
       const waiting = setTimeout(() => {
         halfClosed = true;
         socket.end();
@@ -251,7 +249,7 @@ class Fuzzer {
 
   // ---- calls ---------------------------------------------------------------------------------
 
-  /** A put that is right, and a get that finds it, on a connection of their own. */
+  /** Checks that a valid put and get succeed on a new connection. */
   async #properCalls(): Promise<void> {
     const request = Buffer.from([10, 8, 18, 6, ...Buffer.from('proper')]);
     const put = Buffer.concat([request, Buffer.from([18, 3, 10, 1, 120])]);
@@ -261,12 +259,12 @@ class Fuzzer {
     ] as const) {
       const path = `/kindred.v1.KeyValueService/${method}`;
       let ending = await this.#call({ ':path': path }, [grpcMessage(body)], path);
-      // A node that is kept busy may say so, and then take it.
+      // A busy node may reject the call a few times before accepting it.
       for (let again = 0; ending.grpcStatus === resourceExhausted && again < rejectionsMax; again++) {
         ending = await this.#call({ ':path': path }, [grpcMessage(body)], path);
       }
       if (ending.grpcStatus !== '0') {
-        this.#problem(`after ${this.#done} cases`, `a proper ${method} fails: ${JSON.stringify(ending)}`);
+        this.#problem(`after ${this.#done} cases`, `a valid ${method} failed: ${JSON.stringify(ending)}`);
       }
     }
   }
@@ -276,7 +274,7 @@ class Fuzzer {
     const open = this.#sessions[slot];
     if (open !== undefined && !open.closed && !open.destroyed) return open;
     const session = connectHttp2(`http://127.0.0.1:${this.#target.port}`);
-    // Its streams say what became of them.
+    // Errors are reported through the session's streams.
     session.on('error', () => {});
     this.#sessions[slot] = session;
     return session;
@@ -336,7 +334,7 @@ class Fuzzer {
   #check(index: number, what: string, ending: Ending, rules: { readonly mayReset: boolean }): void {
     const { how, grpcStatus, httpStatus, message } = ending;
     const at = `case ${index} (${what})`;
-    if (how === 'silent') this.#problem(at, `no answer within ${responseWithinMs} ms`);
+    if (how === 'silent') this.#problem(at, `no response within ${responseWithinMs} ms`);
     else if (how === 'let-go') this.#count('watching');
     else if (grpcStatus !== undefined) {
       this.#count(`grpc ${grpcStatus}`);
@@ -344,7 +342,7 @@ class Fuzzer {
       if (!Number.isInteger(code) || code < 0 || code > 16)
         this.#problem(at, `status ${grpcStatus} is not defined`);
       else if (code === 2) this.#problem(at, `UNKNOWN: ${message}`);
-      else if (message.startsWith('internal error')) this.#problem(at, `a defect: ${message}`);
+      else if (message.startsWith('internal error')) this.#problem(at, `a bug: ${message}`);
       else if (code !== 0 && message === '') this.#problem(at, `status ${grpcStatus} without a message`);
     } else if (httpStatus !== undefined && httpStatus !== 200) this.#count(`http ${httpStatus}`);
     else if (how === 'reset' && (rules.mayReset || this.#exited === undefined)) {
@@ -401,7 +399,7 @@ function rawFrame(streamId: number, random: SeededRandom, contexts: readonly Uin
     case 6:
       return frame(frameTypes.headers, endHeaders, streamId, bytesOf(random, random.below(200)));
     case 7:
-      // Never ended by END_HEADERS, perhaps.
+      // The block may lack END_HEADERS.
       return Buffer.concat([
         frame(frameTypes.headers, 0, streamId, callHeaders(path).subarray(0, 10)),
         ...Array.from({ length: random.below(20) }, () =>

@@ -1,10 +1,10 @@
 /**
- * A server for h2spec (github.com/summerwind/h2spec), which wants answers to GET: the connection of `src/http2` without gRPC.
+ * A test server for h2spec (github.com/summerwind/h2spec). It uses `src/http2` without gRPC, because h2spec sends GET requests.
  *
  *   node test/http2/h2spec-target.ts 8080 &
  *   h2spec --port 8080 --strict
  *
- * Without a port it takes a free one, and prints it.
+ * Without a port argument, it picks a free port and prints it.
  */
 
 import { type AddressInfo, createServer } from 'node:net';
@@ -41,7 +41,7 @@ const server = createServer({ noDelay: true }, (socket) => {
         stream.receiver = {
           body: (bytes) => stream.credit(bytes.length),
           halfClosed() {
-            // A little later, so that streams are open at the same time, and frames can come after the request.
+            // Delay the response, so that streams overlap and frames can arrive after the request.
             env.timers.after(20, () => {
               stream.respond(heading, false);
               stream.write(Buffer.from('answer'));

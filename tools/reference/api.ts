@@ -112,7 +112,7 @@ function scalarName(scalar: ScalarType): string {
   return `\`${ScalarType[scalar].toLowerCase()}\``;
 }
 
-/** The comment of an element, in which the names of other elements are links. */
+/** Returns an element's comment, with the names of other elements turned into links. */
 function paragraphsOf(element: { readonly proto: object }): string[] {
   return (comments.get(element.proto) ?? '')
     .trim()
@@ -124,7 +124,7 @@ function cellOf(element: { readonly proto: object }): string {
   return paragraphsOf(element).join('<br><br>');
 }
 
-/** A code span that links to the section for `name`, if the page has one. */
+/** Returns a code span that links to the section for `name`, if the page has one. */
 function link(name: string): string {
   const anchor = anchors.get(name);
   if (anchor !== undefined) return `[\`${name}\`](#${anchor})`;

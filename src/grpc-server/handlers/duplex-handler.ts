@@ -1,4 +1,4 @@
-/** Handles calls with streams in both directions, one object for each: a pipeline, or reflection. */
+/** Handles one bidirectional streaming call: a pipeline or server reflection. */
 
 import type { ServerDuplexStream, StatusObject } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
@@ -30,7 +30,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
   readonly #incoming: GrpcJsCall;
   readonly #sender: MessageSender;
   #listener: DuplexListener<unknown> | undefined;
-  /** A message has come. */
+  /** True once a message has been delivered to the listener. */
   #delivered = false;
   #ended = false;
 
@@ -103,13 +103,13 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
       if (!this.#ended) listener.halfClosed();
     });
     const stream = streamOf(call);
-    // Attached last, because messages begin to arrive with it.
+    // Attach this listener last, because it starts the flow of messages.
     call.on('data', (bytes: Buffer) => {
-      // grpc-js may have refused the next message already, and told the client that nothing was applied.
+      // grpc-js may already have rejected the next message and reported to the client that nothing was applied.
       if (this.#ended || stream.writableEnded) return;
       const request = decodeRequest(this.#method, bytes);
       if (isFailure(request)) {
-        // Operations of earlier messages may go on, and their results are lost.
+        // Operations from earlier messages may still be running, and their results won't be delivered.
         this.#finish(failures.refuse(this.#method, request, this.#incoming, undefined, this.#delivered));
         return;
       }
@@ -150,7 +150,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     this.#ended = true;
     this.#parts.rules.closeDuplex(this);
     this.#sender.end(status);
-    // Reads and drops what the client still sends, so that its side of the stream can close.
+    // Discard any further messages, so that the client's side of the stream can close.
     this.#call.resume();
   }
 }

@@ -1,4 +1,4 @@
-/** What the handlers of all methods share. */
+/** The components shared by all method handlers. */
 
 import type { Clock, Env } from '../../env/env.ts';
 import type { Admission } from '../admission.ts';
@@ -20,9 +20,9 @@ export interface HandlerParts {
 
 export interface HandlerDependencies extends CallFailuresDependencies {
   readonly env: Env;
-  /** Shared with the pipelines, which count their operations themselves. */
+  /** Shared with the pipelines, which count their own operations. */
   readonly admission: Admission;
-  /** Finds out what callers may do. Without it, they may do everything. */
+  /** Resolves the rights of callers. If unset, every call is allowed. */
   readonly access?: CallerAccess | undefined;
 }
 

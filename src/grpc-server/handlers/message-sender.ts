@@ -1,9 +1,9 @@
 /**
- * Sends a stream of answers through grpc-js, one message at a time. The others wait here.
+ * Queues streamed responses and passes them to grpc-js one at a time.
  *
- * grpc-js ends a call by itself at the client's deadline, and when the client's next message is malformed. It then writes messages that it
- * still holds after the end, which destroys the HTTP/2 stream, and the client gets no status. So grpc-js gets a message only when the
- * stream can take it.
+ * grpc-js ends a call on its own at the client's deadline or on a malformed request. It then writes its buffered messages after the
+ * end, which destroys the HTTP/2 stream before the client gets a status. So grpc-js gets a message only when the stream can accept
+ * it.
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
@@ -11,7 +11,6 @@ import type { CallStream } from '../incoming-call.ts';
 import { streamOf } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 
-/** What a sender needs of grpc-js's streams. */
 export interface MessageSink {
   readonly cancelled: boolean;
   write(message: Uint8Array, written: (error?: Error | null) => void): boolean;
@@ -20,18 +19,18 @@ export interface MessageSink {
 }
 
 export interface MessageSenderDependencies {
-  /** True once grpc-js has ended the call by itself. */
+  /** Returns true once grpc-js has ended the call on its own. */
   readonly hasEnded: () => boolean;
-  /** Called after a `send` that returned false, when the waiting messages have been sent. */
+  /** Called when the queue empties after `send` returned false. */
   readonly drained: () => void;
-  /** Counts the bytes of messages that the client has not taken. */
+  /** Counts the bytes that the client has not read yet. */
   readonly hold: (bytes: number) => void;
   readonly release: (bytes: number) => void;
 }
 
-/** The most messages that may wait before the sender is asked to stop. */
+/** The number of queued messages that triggers backpressure. */
 const waitingMax = 16;
-/** The sender is asked to stop at this many bytes of messages, including the one being written. */
+/** The number of bytes that triggers backpressure, including the message being written. */
 const heldBytesMax = 1024 * 1024;
 
 export class MessageSender {
@@ -50,7 +49,7 @@ export class MessageSender {
     this.#dependencies = dependencies;
   }
 
-  /** Sends one message. False: stop until `drained`. After the end, or when the client is gone, the message is dropped. */
+  /** Sends a message, or drops it if the call has ended. If this returns false, stop sending until `drained`. */
   send(message: Uint8Array): boolean {
     if (this.#ending !== undefined || this.#isOver()) return true;
     this.#waiting.push(message);
@@ -61,25 +60,22 @@ export class MessageSender {
     return !this.#full;
   }
 
-  /** Bytes that the client has not taken. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  /** Ends the call after everything that was sent. Only the first end counts. */
+  /** Ends the call after all queued messages. Later calls are ignored. */
   end(status: StatusObject | undefined): void {
     if (this.#ending !== undefined) return;
     this.#ending = { status };
     this.#flush();
   }
 
-  /** Nothing can be sent any more. */
   close(): void {
     this.#closed = true;
     this.#drop();
   }
 
-  /** Releases what the client has not taken. */
   #drop(): void {
     this.#waiting = [];
     const bytes = this.#heldBytes;
@@ -103,7 +99,7 @@ export class MessageSender {
       this.#writingBytes = message.length;
       this.#sink.write(message, () => {
         this.#writing = false;
-        // Zero when the call is over, because `#drop` has released everything.
+        // This is zero if the call has ended, because `#drop` already released the bytes.
         const bytes = this.#writingBytes;
         this.#writingBytes = 0;
         this.#heldBytes -= bytes;
@@ -125,7 +121,7 @@ export class MessageSender {
   }
 }
 
-/** Sends the answers of a call that grpc-js carries, and counts those that its client has not taken. */
+/** Creates the sender for a grpc-js call, and charges its unread responses to admission control. */
 export function responseSender(
   { clock, admission, untaken }: HandlerParts,
   call: MessageSink,

@@ -1,4 +1,4 @@
-/** Handles calls with a stream of answers, one object for each: a batch, or a watch. */
+/** Handles one server-streaming call, such as a batch or a watch. */
 
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
@@ -15,7 +15,7 @@ import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import { type MessageSender, responseSender } from './message-sender.ts';
 
-/** Bytes of the answers of one batch that are held or being made. */
+/** The limit on one batch's buffered and pending response bytes. */
 const streamBytesMax = 4 * 1024 * 1024;
 
 export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, QueuedCall {
@@ -30,13 +30,13 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   readonly #call: ServerWritableStream<Buffer, Buffer>;
   readonly #incoming: GrpcJsCall;
   readonly #sender: MessageSender;
-  /** Resolves when there is room to send. All senders of the call wait for the same promise. */
+  /** Resolves when backpressure ends. All senders on the call share this promise. */
   #room: Promise<void> | undefined;
   #resume: () => void = () => {};
-  /** The node has ended this watch, and told the client why. */
+  /** True once the node has ended this watch with a status. */
   #stopped = false;
   readonly #onCancel: (() => void)[] = [];
-  /** Of a watch, which may outlive the permission for it: why nothing more may be sent. */
+  /** Rechecks a watch's permission before each message, because it may be revoked while the watch is open. */
   #permitted: (() => Failure | undefined) | undefined;
 
   constructor(
@@ -65,7 +65,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     return this.#call.cancelled || this.#stopped;
   }
 
-  /** Ends a watch. The client can go on watching through another connection or node. */
+  /** Ends a watch. The client can resume it on another connection or node. */
   shutdown(): void {
     this.#stop({ kind: 'draining' });
   }

@@ -1,8 +1,8 @@
 /**
- * Plain unary calls on streams of Kindred's own HTTP/2: POST, `application/grpc` or `application/grpc+proto`, no compression, one
- * message. Error messages are those of grpc-js, which serves all other calls.
+ * Plain unary calls on the built-in HTTP/2 server: POST, `application/grpc` or `application/grpc+proto`, no compression, and one
+ * message. Error messages match those of grpc-js, which serves all other calls.
  *
- * No timer ends a call at its deadline. The node gives up before, and the client resets the stream when it stops waiting.
+ * There is no deadline timer. The node responds before the deadline, and a client that stops waiting resets the stream.
  */
 
 import type { StatusObject, status } from '@grpc/grpc-js';
@@ -27,11 +27,10 @@ import {
 export interface UnaryCallsDependencies {
   readonly clock: Clock;
   readonly routes: CallRoutes;
-  /** Serves all streams that are not plain unary calls. */
+  /** Serves every stream that is not a plain unary call. */
   readonly others: ServeStream;
 }
 
-/** Serves those streams of Kindred's own HTTP/2 that are plain unary calls. */
 export function unaryCalls(
   { clock, routes, others }: UnaryCallsDependencies,
   { messageBytesMax }: { readonly messageBytesMax: number },
@@ -43,7 +42,7 @@ export function unaryCalls(
   };
 }
 
-/** What the headers of a plain call say. Calls with the same headers share one plan. */
+/** The parsed headers of a plain call. Calls with the same headers share one plan. */
 interface UnaryPlan {
   readonly path: string;
   readonly take: TakeUnaryCall;
@@ -54,7 +53,7 @@ interface UnaryPlan {
   readonly shown: ShownHeaders;
 }
 
-/** How to serve a request as a plain call. `undefined`: it is not one. */
+/** Returns undefined if the request is not a plain call. */
 function unaryPlan(
   { method, path, fields }: RequestHead,
   { unary, rejectUnread }: CallRoutes,
@@ -79,7 +78,7 @@ function unaryPlan(
         break;
       case 'grpc-timeout': {
         const ms = timeoutMsOf(value);
-        // grpc-js answers calls whose header is malformed or repeated.
+        // Leave a malformed or duplicate header to grpc-js.
         if (ms === undefined || timeoutMs !== Number.POSITIVE_INFINITY) return undefined;
         timeoutMs = ms;
         break;
@@ -124,7 +123,7 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     this.#arrivedEpochMs = clock.wallMicros() / 1000;
   }
 
-  // ---- the request ----
+  // ---- request ----
 
   body(bytes: Buffer): void {
     if (!this.#responded && this.receive(bytes)) this.#stream.credit(bytes.length);
@@ -134,7 +133,7 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     if (!this.#responded && this.finishRequest()) this.#plan.take(this);
   }
 
-  // ---- what the handler asks ----
+  // ---- call state ----
 
   get connection(): object {
     return this.#session;
@@ -156,10 +155,7 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     return this.#stream.movedMs;
   }
 
-  /**
-   * Gives up an answer that the client does not take. An answer that is already in the socket can only be stopped by closing the
-   * connection.
-   */
+  /** Aborts a response that the client isn't reading. If it is already in the socket, the only way is to close the connection. */
   close(code: number): void {
     if (!this.#stream.closed) this.#stream.close(code);
     else if (!this.isOver) this.#session.socket.destroy();
@@ -181,14 +177,14 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     return this.#arrivedEpochMs + this.#plan.timeoutMs;
   }
 
-  // ---- the answer ----
+  // ---- response ----
 
   response(message: Buffer): void {
     if (this.#responded || this.cancelled) return;
     this.#responded = true;
     const stream = this.#stream;
     if (stream.response(responseHeading, message, okTrailers)) return;
-    // The answer has to wait for the client, or is too large for one frame.
+    // The response is blocked by flow control, or is too large for one frame.
     stream.respond(responseHeading, false);
     stream.write(frameMessage(message));
     stream.finish(okTrailers);
@@ -196,7 +192,6 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
 
   fail(status: StatusObject): void {
     if (this.#responded || this.cancelled) return;
-    // The answer has trailers only.
     this.#responded = true;
     this.#stream.respond(failureBlock(status), true);
   }

@@ -1,7 +1,4 @@
-/**
- * Handles the calls of one unary method. Each call waits for its turn, is admitted or refused, decoded, passed to the service,
- * and answered.
- */
+/** Handles unary calls. Each call is queued, admitted, decoded and passed to the service. */
 
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Caller } from '../../core/tls/caller.ts';
@@ -14,13 +11,12 @@ import type { Call } from '../service.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import type { UnreadResponse } from './unread-responses.ts';
 
-/** The part of the service that handles this method. */
 export type HandleUnary<Q, A> = (request: Q, call: Call) => Promise<A>;
 
-/** The memory that an answer takes besides its bytes. */
+/** The memory overhead of a response, in addition to its encoded bytes. */
 const responseBytes = 512;
 
-/** Takes the calls of this method, whatever carries them. */
+/** Returns the method's entry point for all transports. */
 export function unaryHandler<Q, A>(
   parts: HandlerParts,
   method: Method,
@@ -33,7 +29,6 @@ export function unaryHandler<Q, A>(
     );
 }
 
-/** One call. */
 class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
   readonly method: string;
   readonly arrivedMs: number;
@@ -105,7 +100,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     }
     this.deadlineMs = rules.giveUpMs(incoming, this.arrivedMs, false);
     this.isRetry = incoming.isRetry();
-    // Nobody waits for the answer any more, so the request is not even decoded.
+    // Skip decoding if the deadline has already passed.
     const request =
       isCounted && this.deadlineMs <= clock.monotonicMs()
         ? ({ kind: 'expired', outcome: method.writes ? 'not-applied' : 'not-a-write' } as const)
@@ -134,7 +129,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const { admission, failures, untaken, clock } = this.#parts;
     const method = this.#method;
     const mayReject = !method.writes && !method.alwaysOn;
-    // A full node does not encode an answer that it would refuse to send.
+    // Don't encode a response that a full node would reject anyway.
     if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
       incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;
@@ -149,7 +144,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const held = encoded.length + this.requestBytes + responseBytes;
     if (mayReject) {
       admission.answered(encoded.length);
-      // The outcome of a write is always sent. A read can be repeated.
+      // Only reads are rejected here, because they can be retried. The outcome of a write is always sent.
       if (!admission.hasRoomFor(held)) {
         incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
         return;

@@ -1,4 +1,4 @@
-/** Answers that their clients have not taken yet. A full node gives up those of clients that have stopped reading. */
+/** Tracks unread responses. A full node resets the calls of clients that have stopped reading. */
 
 import { constants } from 'node:http2';
 import { RenewedSet } from '../../core/renewed-map.ts';
@@ -7,12 +7,12 @@ import type { Admission } from '../admission.ts';
 import type { CallStream } from '../incoming-call.ts';
 
 export interface UnreadResponse {
-  /** Monotonic milliseconds at which the client last took a whole message, or the answer was made. */
+  /** The monotonic time at which the response was created or the client last read a whole message. */
   readonly sinceMs: number;
   readonly stream: CallStream;
 }
 
-/** How often a full node looks for clients that do not take their answers. */
+/** How often a full node checks for stalled clients. */
 const checkMs = 1_000;
 
 export class UnreadResponses {
@@ -22,7 +22,6 @@ export class UnreadResponses {
   readonly #responses = new RenewedSet<UnreadResponse>();
   #isScheduled = false;
 
-  /** `requestMsMax`: the longest time that any call may last. */
   constructor(
     { env, admission }: { readonly env: Env; readonly admission: Admission },
     { requestMsMax }: { readonly requestMsMax: number },
@@ -33,12 +32,10 @@ export class UnreadResponses {
     admission.onFull(() => this.#checkLater());
   }
 
-  /** The answer is on its way to the client from now on. */
   add(response: UnreadResponse): void {
     this.#responses.add(response);
   }
 
-  /** The client has taken the answer, or is gone. */
   delete(response: UnreadResponse): void {
     this.#responses.delete(response);
   }
@@ -52,7 +49,7 @@ export class UnreadResponses {
     });
   }
 
-  /** Resets the calls whose clients have taken nothing for the longest time that any call may last. */
+  /** Resets calls whose clients have read nothing for the maximum call duration. */
   #giveUpStalled(): void {
     if (!this.#admission.tight) return;
     const beforeMs = this.#env.clock.monotonicMs() - this.#callMsMax;

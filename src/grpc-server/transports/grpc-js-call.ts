@@ -1,4 +1,4 @@
-/** Calls that grpc-js carries, in the form that their handlers use. */
+/** Adapts grpc-js calls to `IncomingCall`. */
 
 import type { Metadata, ServerUnaryCall, StatusObject, sendUnaryData } from '@grpc/grpc-js';
 import {
@@ -65,7 +65,7 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
   }
 
   onceOver(listener: () => void): void {
-    // grpc-js emits this at every end of a call, successful ones included.
+    // grpc-js emits this event whenever a call ends, even on success.
     this.#call.once('cancelled', listener);
   }
 
@@ -78,16 +78,15 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
   }
 }
 
-/** The HTTP/2 stream beneath a call of grpc-js. */
+/** Returns the HTTP/2 stream underlying a grpc-js call. */
 export function streamOf(call: object): CallStream {
-  // No public member of grpc-js tells whether it has ended the call itself. `server.test.ts` fails if this one goes.
+  // grpc-js has no public way to check whether it has ended a call. `server.test.ts` fails if this private member is removed.
   return (call as { readonly call: { readonly stream: CallStream } }).call.stream;
 }
 
-/** The streams whose request, or first request, was given to a handler. */
+/** The streams that have delivered at least one request to a handler. */
 const receivedStreams = new WeakSet<object>();
 
-/** A handler has received the request of this call, or one of them. */
 export function requestReceived(call: object): void {
   receivedStreams.add(streamOf(call));
 }

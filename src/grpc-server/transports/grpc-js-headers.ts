@@ -1,4 +1,4 @@
-/** Corrects headers on their way to and from grpc-js where grpc-js does not follow the gRPC protocol. */
+/** Fixes request and response headers where grpc-js deviates from the gRPC protocol. */
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { status } from '@grpc/grpc-js';
@@ -6,14 +6,14 @@ import { previousAttemptsHeader, type RejectUnread } from '../incoming-call.ts';
 import { detailsTrailer, neverRepeat, pushbackTrailer } from '../status.ts';
 import { hasReceivedRequest } from './grpc-js-call.ts';
 
-/** The header in the form that grpc-js reads. */
+/** The `grpc-timeout` pattern that grpc-js parses. */
 const timeout = /(\d{1,8})\s*([HMS])/;
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000 };
 const timerMsMax = 2 ** 31 - 1;
-/** Longer than any connection lasts. */
+/** This exceeds the lifetime of any connection. */
 const longestTimeout = '2147483S';
 
-/** grpc-js counts a deadline in 32 bits, so it would end a call at once if its deadline is more than 24.8 days away. */
+/** Caps the timeout. grpc-js stores it in 32 bits, and would immediately end a call whose deadline is more than 24.8 days away. */
 export function shortenTimeout(headers: IncomingHttpHeaders): void {
   const value = headers['grpc-timeout'];
   const match = typeof value === 'string' ? timeout.exec(value) : null;
@@ -23,17 +23,14 @@ export function shortenTimeout(headers: IncomingHttpHeaders): void {
   }
 }
 
-/** The codes with which grpc-js itself refuses a request: it is too large, badly compressed or framed, or names no method. */
+/** The codes that grpc-js returns for a request that is too large, badly compressed or framed, or for an unknown method. */
 const rejections: ReadonlySet<number> = new Set([
   status.RESOURCE_EXHAUSTED,
   status.UNIMPLEMENTED,
   status.INTERNAL,
 ]);
 
-/**
- * Completes the status of a call that grpc-js has ended by itself. It tells the client what became of its write, and the client's
- * gRPC library that the same call would fail again.
- */
+/** Adds the write outcome and a do-not-retry pushback to the status of a call that grpc-js ended on its own. */
 export function completeStatus(
   response: OutgoingHttpHeaders,
   request: IncomingHttpHeaders,
@@ -58,7 +55,7 @@ export function completeStatus(
   };
 }
 
-/** grpc-js encodes most texts, but not the one that repeats an unknown path. */
+/** grpc-js percent-encodes most messages, but not the one that echoes an unknown path. */
 function decoded(text: string): string {
   try {
     return decodeURI(text);

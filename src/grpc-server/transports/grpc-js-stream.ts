@@ -1,6 +1,6 @@
 /**
- * Lets grpc-js serve those streams of Kindred's own HTTP/2 that are not plain unary calls. grpc-js expects the ServerHttp2Stream
- * of node:http2, so each stream gets a Duplex with the members that grpc-js uses.
+ * Lets grpc-js serve the streams of the built-in HTTP/2 server that are not plain unary calls. grpc-js expects a node:http2
+ * ServerHttp2Stream, so each stream is wrapped in a Duplex with the members that grpc-js uses.
  */
 
 import type { OutgoingHttpHeaders } from 'node:http2';
@@ -14,12 +14,11 @@ import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts
 import type { RejectUnread } from '../incoming-call.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 
-/** Members of grpc-js that are used here although they are not public. `server.test.ts` fails if one goes. */
+/** Private members of grpc-js. `server.test.ts` fails if one is removed. */
 interface GrpcJsInternals {
   _streamHandler(interceptors: readonly never[], stream: GrpcJsStream, headers: Record<string, string>): void;
 }
 
-/** Makes grpc-js serve streams of Kindred's own HTTP/2. */
 export function grpcJsStreams(server: Server, rejectUnread: RejectUnread): ServeStream {
   const internals = server as unknown as GrpcJsInternals;
   return (stream, head, session) => {
@@ -34,32 +33,32 @@ export function grpcJsStreams(server: Server, rejectUnread: RejectUnread): Serve
 
 class GrpcJsStream extends Duplex implements StreamReceiver {
   readonly session: Session;
-  /** Why the stream is over, as an error code of HTTP/2. */
+  /** The HTTP/2 error code with which the stream closed. */
   rstCode: number = errorCodes.none;
   readonly #stream: Http2Stream;
   readonly #complete: (response: OutgoingHttpHeaders) => OutgoingHttpHeaders;
-  /** Bytes that arrived and have not been used yet. */
+  /** The number of received bytes that have not been consumed yet. */
   #uncredited = 0;
   #hasResponded = false;
   #hasEnded = false;
   #waitsForTrailers = false;
 
-  /** `complete` corrects the headers and trailers of grpc-js's answers. */
+  /** `complete` fixes the response headers and trailers that grpc-js produces. */
   constructor(
     stream: Http2Stream,
     session: Session,
     complete: (response: OutgoingHttpHeaders) => OutgoingHttpHeaders,
   ) {
-    // The stream is destroyed when its last frame has left, which is later than the last write.
+    // The stream is destroyed after its last frame is flushed, which is later than the last write.
     super({ autoDestroy: false });
     this.#stream = stream;
     this.#complete = complete;
     this.session = session;
-    // Writing after the end, or to a client that is gone, is an error. `close` follows and ends the call.
+    // A write after the end or after a disconnect emits an error. `close` follows and ends the call.
     this.on('error', () => {});
   }
 
-  // ---- what the client does ----
+  // ---- client events ----
 
   body(bytes: Buffer): void {
     this.#uncredited += bytes.length;
@@ -75,12 +74,12 @@ class GrpcJsStream extends Duplex implements StreamReceiver {
     this.destroy();
   }
 
-  /** As `CallStream` asks. */
+  /** Implements `CallStream`. */
   get movedMs(): number {
     return this.#stream.movedMs;
   }
 
-  // ---- what grpc-js does ----
+  // ---- called by grpc-js ----
 
   respond(
     headers: OutgoingHttpHeaders,
@@ -135,7 +134,7 @@ class GrpcJsStream extends Duplex implements StreamReceiver {
   }
 }
 
-/** Headers as node:http2 gives them: each name once, with its values joined. */
+/** Returns the headers in the form that node:http2 uses, with the values of a repeated name joined. */
 function headersOf({ fields }: RequestHead): Record<string, string> {
   const headers: Record<string, string> = Object.create(null) as Record<string, string>;
   for (const { name, value } of fields) {
@@ -147,7 +146,7 @@ function headersOf({ fields }: RequestHead): Record<string, string> {
   return headers;
 }
 
-/** Only the first value of these headers counts. */
+/** Only the first value of these headers is used. */
 const onceOnly: ReadonlySet<string> = new Set([
   'content-type',
   'content-length',

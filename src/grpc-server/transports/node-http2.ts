@@ -1,8 +1,8 @@
 /**
- * Serves plain unary calls on node:http2 (`listen.http2: node`) without grpc-js, because the objects that grpc-js creates for
- * every call cost as much as HTTP/2 itself (ADR 21). grpc-js serves all other calls on the same connections.
+ * Serves plain unary calls on node:http2 (`listen.http2: node`) without grpc-js, whose per-call objects cost as much as HTTP/2
+ * itself (ADR 21). grpc-js serves all other calls on the same connections.
  *
- * No timer ends a plain call at its deadline. The node gives up before, and the client resets the stream when it stops waiting.
+ * There is no deadline timer. The node responds before the deadline, and a client that stops waiting resets the stream.
  */
 
 import {
@@ -42,18 +42,18 @@ export interface NodeHttp2Dependencies {
   readonly env: Env;
   readonly uploads: UploadBudget;
   readonly routes: CallRoutes;
-  /** Asks the long streams of a connection to finish. */
+  /** Asks a connection's long-lived streams to finish. */
   readonly endStreamsOf: (connection: object) => void;
 }
 
-/** Members of grpc-js that are used here although they are not public. `server.test.ts` fails if one goes. */
+/** Private members of grpc-js. `server.test.ts` fails if one is removed. */
 interface GrpcInternals {
   readonly http2Servers: ReadonlyMap<Http2Server, unknown>;
-  /** Counts the stream as a sign of life, for the bound on idle connections. */
+  /** Counts the stream as activity for the idle timeout. */
   onStreamOpened(stream: ServerHttp2Stream): void;
 }
 
-/** Takes the plain unary calls of these routes away from grpc-js. Call it once its connection injector exists. */
+/** Intercepts plain unary calls before they reach grpc-js. Call this after creating the connection injector. */
 export function serveNodeHttp2(
   grpc: Server,
   dependencies: NodeHttp2Dependencies,
@@ -85,8 +85,8 @@ export function serveNodeHttp2(
 }
 
 /**
- * Lets a distant client send more in a round trip. node:http2 has one window size for all streams of a connection, so the
- * connection keeps its part of the budget as long as it lives.
+ * Lets a high-latency client send more per round trip. node:http2 uses one window size for all streams of a connection, so the
+ * connection holds its share of the budget until it closes.
  */
 function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void {
   session.setLocalWindowSize(connectionWindow);
@@ -98,7 +98,7 @@ function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void 
   });
 }
 
-/** grpc-js can do this too, but would cut off long streams without a word. */
+/** grpc-js can also enforce a maximum age, but it would abort long-lived streams without a status. */
 function endSessionWhenOld(
   session: ServerHttp2Session,
   { env, endStreamsOf }: NodeHttp2Dependencies,
@@ -108,7 +108,7 @@ function endSessionWhenOld(
     env,
     {
       shutdown() {
-        // `close` follows a little later.
+        // The `close` event fires shortly after the session is destroyed.
         if (session.destroyed) return;
         session.goaway(constants.NGHTTP2_NO_ERROR, windowMax, Buffer.from('max_age'));
         session.close();
@@ -121,7 +121,7 @@ function endSessionWhenOld(
   session.on('close', () => ageing.cancel());
 }
 
-/** Passes what grpc-js answers through `completeStatus`. */
+/** Passes grpc-js responses through `completeStatus`. */
 function correctResponses(
   stream: ServerHttp2Stream,
   request: IncomingHttpHeaders,
@@ -144,7 +144,7 @@ function isPlain(headers: IncomingHttpHeaders): boolean {
   return timeout === undefined || timeoutMsOf(timeout as string) !== undefined;
 }
 
-/** The headers in the form that grpc-js uses. */
+/** The same response headers that grpc-js sends. */
 const responseHeaders: OutgoingHttpHeaders = {
   ':status': 200,
   'content-type': 'application/grpc+proto',
@@ -180,7 +180,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
 
   listen(): void {
     const { stream } = this;
-    // `close` follows, and ends the call.
+    // The `close` event follows and ends the call.
     stream.on('error', ignore);
     stream.on('close', () => this.over());
     stream.on('data', (bytes: Buffer) => {
@@ -196,7 +196,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
     this.fail(this.#rejectUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
   }
 
-  // ---- what the handler asks ----
+  // ---- call state ----
 
   get connection(): object {
     return this.stream.session ?? nobody;
@@ -234,7 +234,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
     return this.#arrivedEpochMs + (timeoutMsOf(timeout) as number);
   }
 
-  // ---- the answer ----
+  // ---- response ----
 
   response(message: Buffer): void {
     if (this.#responded || this.cancelled) return;
@@ -245,7 +245,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
     stream.end(frameMessage(message));
   }
 
-  /** Answers with trailers only. What the client still sends is read and dropped. */
+  /** Sends a trailers-only response. Any further request data is discarded. */
   fail({ code, details, metadata }: StatusObject): void {
     if (this.#responded || this.cancelled) return;
     this.#responded = true;

@@ -1,4 +1,4 @@
-/** What becomes of long streams when their connection has reached `limits.connection_age_ms`. */
+/** Tests long-lived streams on a connection that reaches `limits.connection_age_ms`. */
 
 import { expect, test } from 'vitest';
 import { withLateTimers } from '../../../test/support/fakes/late-timers.ts';
@@ -11,7 +11,7 @@ const put = (id: number) => ({
 });
 
 test.each(['own', 'node'] as const)(
-  'HTTP/2 by %s: a pipeline and a watch on an old connection end with a status, and no result is lost',
+  '%s HTTP/2: a pipeline and a watch on an old connection end with a status and lose no results',
   async (http2) => {
     const connectionAgeMs = 3_600_000;
     const { env, late } = withLateTimers();
@@ -37,7 +37,7 @@ test.each(['own', 'node'] as const)(
     });
     await expect.poll(() => results.length + watched).toBe(2);
     late.advance(connectionAgeMs);
-    // The streams go on for now.
+    // The streams stay open at first.
     let finish = (): void => {};
     port.coordination.before = () =>
       new Promise<void>((resolve) => {

@@ -1,4 +1,4 @@
-/** The connections on which this program itself speaks HTTP/2. */
+/** Manages the connections of the built-in HTTP/2 server. */
 
 import type { Socket } from 'node:net';
 import type { LimitConfig } from '../../config/config.ts';
@@ -9,7 +9,7 @@ import { ServerConnection, type ServeStream } from '../../http2/server-connectio
 export interface OwnConnectionsDependencies {
   readonly env: Env;
   readonly uploads: UploadBudget;
-  /** Asks the long streams of a connection to finish. */
+  /** Asks a connection's long-lived streams to finish. */
   readonly endStreamsOf: (connection: object) => void;
 }
 
@@ -18,7 +18,7 @@ export type OwnConnectionsOptions = Pick<
   'streamsPerConnectionMax' | 'connectionIdleMs' | 'connectionAgeMs'
 >;
 
-/** A connection that has reached its maximum age has this long to finish its calls. This is longer than any deadline. */
+/** The time that a connection has to finish its calls after reaching its maximum age. It exceeds any deadline. */
 export const ageGraceMs = 30_000;
 export const keepaliveMs = 30_000;
 export const keepaliveTimeoutMs = 10_000;
@@ -33,10 +33,7 @@ export class OwnConnections {
     this.#options = options;
   }
 
-  /**
-   * Makes `serve` answer the requests of this connection. After `ageMs` the connection takes no new calls, and the client opens
-   * another one for them.
-   */
+  /** Serves a connection with `serve`. After `ageMs`, the connection stops accepting calls and the client must open a new one. */
   accept(socket: Socket, serve: ServeStream, ageMs: number = this.#options.connectionAgeMs): void {
     const { env, uploads, endStreamsOf } = this.#dependencies;
     const connection: ServerConnection = new ServerConnection(
@@ -54,7 +51,7 @@ export class OwnConnections {
     socket.on('close', () => this.#open.delete(connection));
   }
 
-  /** Ends every connection when its calls are done. */
+  /** Closes each connection after its calls finish. */
   shutdown(): void {
     for (const connection of this.#open) connection.shutdown('shutdown');
   }

@@ -1,4 +1,4 @@
-/** Frames between two nodes, and how their streams end. */
+/** Tests frame delivery between two nodes, and how streams close. */
 
 import { describe, expect, test } from 'vitest';
 import type { FrameStream, NetworkError, PeerChannel } from '../../../src/env/network.ts';
@@ -7,7 +7,7 @@ import type { NetworkBed } from './network-bed.ts';
 
 export function frameStreams(name: string, { harness, listen }: NetworkBed): void {
   describe(`${name}: frames`, () => {
-    test('arrive whole and in order, both ways, on the channel that was dialled', async () => {
+    test('arrive intact and in order in both directions, on the dialed channel', async () => {
       const accepted: PeerChannel[] = [];
       const { route } = await listen((channel, stream) => {
         accepted.push(channel);
@@ -29,7 +29,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(accepted).toEqual(['data', 'control']);
     });
 
-    test('of 8 MiB arrive, an empty one too', async () => {
+    test('can be empty or as large as 8 MiB', async () => {
       const got: Uint8Array[] = [];
       const { route } = await listen((_channel, stream) => stream.onFrame((frame) => got.push(frame)));
       const stream = harness.network.dial(route.address, 'data');
@@ -42,7 +42,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(got[1]!.length).toBe(0);
     });
 
-    test('above the limit break the stream with a code', async () => {
+    test('above the size limit close the stream with an error code', async () => {
       const { route } = await listen((_channel, stream) => stream.onFrame(() => {}));
       const stream = harness.network.dial(route.address, 'data');
       const reasons: (NetworkError | undefined)[] = [];
@@ -53,7 +53,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(reasons[0]?.message).toContain('16777217');
     });
 
-    test('wait for a listener, hold the sender back, and let it go on', async () => {
+    test('are buffered until there is a listener, and apply backpressure to the sender', async () => {
       let incoming: FrameStream | undefined;
       const { route } = await listen((_channel, stream) => {
         incoming = stream;
@@ -65,10 +65,10 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       const frame = new Uint8Array(100_000);
       while (stream.send(frame)) sent++;
       sent++;
-      // 1 MiB may wait in the process; a kernel's buffers do not count, because nothing was flushed in between.
+      // The process may buffer 1 MiB. Kernel buffers don't count, because nothing has been flushed yet.
       expect(sent).toBeLessThanOrEqual(12);
       await harness.until(() => incoming !== undefined, 'the stream');
-      // Fill what the sockets take, until nothing drains any more.
+      // Fill the socket buffers until the stream stops draining.
       let filled = 0;
       for (let quiet = 0; quiet < 20; quiet++) {
         if (drained > filled) {
@@ -92,7 +92,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
   });
 
   describe(`${name}: closing`, () => {
-    test('what was sent before a close arrives, and both sides hear of it without an error', async () => {
+    test('frames sent before a close arrive, and both sides close without an error', async () => {
       const got: number[] = [];
       const closes: string[] = [];
       const { route } = await listen((_channel, stream) => {
@@ -111,7 +111,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(stream.send(new Uint8Array([1]))).toBe(false);
     });
 
-    test('the accepting side may close as well', async () => {
+    test('the accepting side can also close the stream', async () => {
       const closes: string[] = [];
       const { route } = await listen((_channel, stream) => {
         stream.onClose((error) => closes.push(`accepting ${error?.code}`));
@@ -130,7 +130,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(closes.sort()).toEqual(['accepting undefined', 'dialling undefined']);
     });
 
-    test('an address where nobody listens is unreachable', async () => {
+    test('an address without a listener is unreachable', async () => {
       const { listener } = await listen(() => {});
       await listener.close();
       const stream = harness.network.dial({ host: '127.0.0.1', port: listener.port }, 'data');
@@ -142,7 +142,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(reasons[0]?.message).toContain(String(listener.port));
     });
 
-    test('a cut connection is a reset on both sides', async () => {
+    test('a cut connection is reported as a reset on both sides', async () => {
       const closes: string[] = [];
       let got = 0;
       const { route } = await listen((_channel, stream) => {
@@ -159,7 +159,7 @@ export function frameStreams(name: string, { harness, listen }: NetworkBed): voi
       expect(closes.sort()).toEqual(['accepting reset', 'dialling reset']);
     });
 
-    test('an address in use cannot be listened on, and is free again after the close', async () => {
+    test('an address cannot be bound twice, and is released on close', async () => {
       const { listener } = await listen(() => {});
       const address = { host: '127.0.0.1', port: listener.port };
       await expect(harness.network.listen(address, () => {})).rejects.toMatchObject({

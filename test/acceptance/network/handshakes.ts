@@ -1,4 +1,4 @@
-/** Who may talk to whom, and which of two processes of one node is the present one. */
+/** Tests which peers may connect, and which of two processes with the same node ID wins. */
 
 import { describe, expect, test } from 'vitest';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
@@ -8,7 +8,7 @@ import type { PeerServerDependencies } from '../../../src/peer-link/served-calls
 import { helloOf, type NetworkBed, Replica } from './network-bed.ts';
 
 export function handshakes(name: string, { harness, serve, link }: NetworkBed): void {
-  describe(`${name}: greetings`, () => {
+  describe(`${name}: handshakes`, () => {
     test.each<[string, Partial<Hello>, string]>([
       ['another cluster', { clusterId: 'other' }, 'cluster ids differ: "other" on "n1", "test" on "n2"'],
       [
@@ -16,9 +16,9 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
         { protocolVersion: 2 },
         'peer protocol versions differ: 2 on "n1" (0.1.0), 1 on "n2" (0.1.0)',
       ],
-      ['a stranger', { nodeId: 'n9' }, '"n9" is not a member in the configuration of "n2"'],
+      ['a non-member', { nodeId: 'n9' }, '"n9" is not a member in the configuration of "n2"'],
       [
-        'a twin',
+        'a duplicate node ID',
         { nodeId: 'n2' },
         '"n2" is the id of the answering node too: two processes run with one node id',
       ],
@@ -27,7 +27,7 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
         { configuration: '{"members":[{"host":"a","id":"n1"},{"host":"c","id":"n2"}],"replication":5}' },
         'configurations differ: members[n2].host: "b" on "n2", "c" on "n1"; replication: 3 on "n2", 5 on "n1"',
       ],
-    ])('of %s are refused with what differs, and told once', async (_what, change, message) => {
+    ])('from %s are rejected with the mismatch, which is reported once', async (_what, change, message) => {
       const told: string[] = [];
       const toldThere: string[] = [];
       const { route, server } = await serve(new Replica(), {
@@ -40,22 +40,22 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       );
       const states: LinkState[] = [];
       peer.onStateChange((state) => states.push(state));
-      await harness.until(() => peer.counters.rejections >= 3, 'three refusals');
+      await harness.until(() => peer.counters.rejections >= 3, 'three rejections');
       expect(told).toEqual([message]);
       expect(toldThere).toEqual([message]);
       expect(states[0]).toEqual({ kind: 'disconnected', reason: 'refused', message });
       expect(server.counters.accepted).toBe(0);
     });
 
-    test('an address that leads to another node is refused by the caller', async () => {
+    test('the caller rejects an address that leads to the wrong node', async () => {
       const told: string[] = [];
       const { route } = await serve(new Replica(), { isMember: () => true, hello: () => helloOf('n3') });
       link(route.address, { onRejected: (reason) => told.push(reason) });
-      await harness.until(() => told.length === 1, 'the refusal');
+      await harness.until(() => told.length === 1, 'the rejection');
       expect(told[0]).toContain('is "n3", not "n2"');
     });
 
-    test('a node has one stream: a newer process takes over, an older one is refused', async () => {
+    test('a newer process takes over the stream of a node, and an older one is rejected', async () => {
       const { route, server } = await serve(new Replica());
       const first = link(route.address, {}, { backoffMsMin: 60_000, backoffMsMax: 60_000 });
       await harness.until(() => first.connected, 'the first connection');
@@ -64,14 +64,14 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       expect(server.counters.superseded).toBe(1);
       const told: string[] = [];
       link(route.address, { onRejected: (reason) => told.push(reason) });
-      await harness.until(() => told.length === 1, 'the refusal');
+      await harness.until(() => told.length === 1, 'the rejection');
       expect(told[0]).toBe('a newer process of n1 is connected: two processes run with one node id');
       expect(second.connected).toBe(true);
     });
   });
 
   describe(`${name}: processes of one node`, () => {
-    /** Connects one process after the other; true when the second takes over, false when it is refused. */
+    /** Connects two processes in order. Returns true if the second takes over, and false if it is rejected. */
     async function takesOver(
       earlier: Partial<Hello>,
       later: Partial<Hello>,
@@ -92,25 +92,25 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
         },
         pauses,
       );
-      await harness.until(() => rejected || second.connected, 'the answer to the second');
+      await harness.until(() => rejected || second.connected, 'the response to the second process');
       return second.connected;
     }
 
-    test('wall clock went back: the process that opened the store later takes over all the same', async () => {
+    test('after a clock rollback, the process that opened the store later still takes over', async () => {
       const later = { generation: 100, openedAtMark: 6_000 };
       expect(await takesOver({ generation: 200, openedAtMark: 5_000 }, later)).toBe(true);
-      // The first process of a new store, which held no mark yet.
+      // The first process of a new store, which had no watermark yet.
       expect(await takesOver({ generation: 200, openedAtMark: 0 }, later)).toBe(true);
-      // It died before it stored the mark of its own start.
+      // The process died before it stored its own watermark.
       expect(await takesOver({ generation: 200, openedAtMark: 6_000 }, later)).toBe(true);
     });
 
-    test('wall clock went back: the process that opened the store earlier does not pass for the newer one', async () => {
+    test('after a clock rollback, the process that opened the store earlier does not take over', async () => {
       const earlier = { generation: 200, openedAtMark: 5_000 };
       expect(await takesOver({ generation: 100, openedAtMark: 6_000 }, earlier)).toBe(false);
     });
 
-    test('between two stores, and releases that tell no mark, the later start wins', async () => {
+    test('the later start time wins between different stores, or if a release sends no watermark', async () => {
       const stores = [
         { replicaId: 1, openedAtMark: 9_000 },
         { replicaId: 2, openedAtMark: 5_000 },
@@ -121,33 +121,33 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       }
     });
 
-    test('wall clock went back: a store that took a new replica id comes after the one that it was', async () => {
+    test('after a clock rollback, a store with a new replica ID supersedes its former ID', async () => {
       const restored = { replicaId: 2, formerReplicaId: 1, openedAtMark: 5_000, generation: 100 };
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
       expect(await takesOver(before, restored)).toBe(true);
       expect(await takesOver(restored, before)).toBe(false);
     });
 
-    test('wall clock went back, and the disk was emptied: the process that answers at the address takes over', async () => {
+    test('after a clock rollback and a disk wipe, the process that responds at the address takes over', async () => {
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
       const emptied = { replicaId: 2, generation: 100 };
       const responding = (now: Partial<Hello>) => ({ responding: () => helloOf('n1', now) });
       expect(await takesOver(before, emptied, responding(emptied))).toBe(true);
       expect(await takesOver(before, emptied, responding(before))).toBe(false);
-      // The disk of before is put back.
+      // The old disk is restored.
       const copied = { replicaId: 3, formerReplicaId: 1, openedAtMark: 9_500, generation: 300 };
       expect(await takesOver(copied, before, responding(before))).toBe(true);
-      // One store is sure of the order of its processes: the answer is that of a connection which is half dead.
+      // The order of processes on one store is certain, so the response must come from a half-open connection.
       const later = { ...before, openedAtMark: 9_900 };
       expect(await takesOver(later, before, responding(before))).toBe(false);
     });
 
-    test('the first process of a store, which held no mark, does not pass for the newer one', async () => {
+    test('the first process of a store, which had no watermark, does not take over', async () => {
       const first = { generation: 200, openedAtMark: 0 };
       expect(await takesOver({ generation: 100, openedAtMark: 6_000 }, first)).toBe(false);
     });
 
-    test('of two processes that both live, the one that answers at the address stays', async () => {
+    test('if both processes are alive, the one that responds at the address stays connected', async () => {
       const copied = { replicaId: 3, formerReplicaId: 1, openedAtMark: 9_500, generation: 300 };
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
       const { route, server } = await serve(new Replica(), { responding: () => helloOf('n1', before) });
@@ -160,7 +160,7 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       );
       await harness.until(() => second.connected, 'the copy to connect');
       const first = link(route.address, { hello: () => helloOf('n1', before) }, pauses);
-      await harness.until(() => told.length === 1, 'the copy to be refused');
+      await harness.until(() => told.length === 1, 'the copy to be rejected');
       expect(told[0]).toBe('a newer process of n1 is connected: two processes run with one node id');
       expect(first.connected).toBe(true);
       expect(server.counters.superseded).toBe(1);

@@ -1,4 +1,4 @@
-/** What tests of networks, links and servers have in common. */
+/** Shared fixtures for tests of networks, links and servers. */
 
 import { afterEach, beforeEach } from 'vitest';
 import type { Env } from '../../../src/env/env.ts';
@@ -16,20 +16,19 @@ import type {
   ServedLayout,
 } from '../../../src/peer-link/served-calls.ts';
 
-/** A network under test. */
 export interface NetworkHarness {
   readonly env: Env;
   readonly network: Network;
-  /** An address that leads to the listener at `port`, and whose connections can be broken from outside. */
+  /** Returns a route to the listener at `port` whose connections the test can break. */
   route(port: number): Promise<Route>;
-  /** Lets time pass until the condition holds; throws if it never does. */
+  /** Advances time until the condition holds, or throws on timeout. */
   until(condition: () => boolean, what: string): Promise<void>;
   close(): Promise<void>;
 }
 
 export interface Route {
   readonly address: Address;
-  /** Breaks every connection there is now, as the death of the process behind it would. */
+  /** Breaks all current connections, as if the remote process had died. */
   cut(): void;
 }
 
@@ -37,14 +36,14 @@ export type Address = { readonly host: string; readonly port: number };
 
 export const anywhere: Address = { host: '127.0.0.1', port: 0 };
 
-/** What a server serves by that never gets a newer map. */
+/** Returns a layout that stays at one map version. */
 export function layoutAt(number: number): ServedLayout {
   return { serving: number, newest: number, reached: () => new Promise(() => {}) };
 }
 
-/** A network for each test of a file, with links that are closed afterwards. */
+/** Provides a network for each test, and closes its links afterward. */
 export interface NetworkBed {
-  /** That of the present test. */
+  /** The harness of the current test. */
   readonly harness: NetworkHarness;
   listen(
     accept: (channel: PeerChannel, stream: FrameStream) => void,
@@ -157,11 +156,11 @@ export function helloOf(nodeId: string, change: Partial<Hello> = {}): Hello {
   };
 }
 
-/** Answers reads with their key, merges with `changed`; keeps what it was asked. */
+/** A fake replica that records its calls. A read returns its key, and a merge returns `changed`. */
 export class Replica {
   readonly asked: CallBody[] = [];
   readonly contexts: CallContext[] = [];
-  /** Of calls that came while it was not `answering`. */
+  /** The reply callbacks of calls that arrived while `answering` was false. */
   readonly responses: ((reply: ReplyBody) => void)[] = [];
   responding = true;
   readonly handlers: PeerCallHandlers = {

@@ -1,4 +1,4 @@
-/** Calls over a link, and what becomes of them when it breaks. */
+/** Tests calls over a link, and their outcomes when the link breaks. */
 
 import { describe, expect, test } from 'vitest';
 import { MalformedError } from '../../../src/core/binary.ts';
@@ -47,7 +47,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(peer.callsInFlight).toBe(0);
     });
 
-    test('1,000 calls of one tick travel in few frames, and so do their replies', async () => {
+    test('batches 1,000 calls from one tick, and their replies, into a few frames', async () => {
       const { route, server } = await serve(new Replica());
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
@@ -67,7 +67,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(server.counters.calls).toBe(1_000);
     });
 
-    test('frames that are cut short on a rare path carry every call, in order', async () => {
+    test('delivers every call in order when fault injection shortens the frames', async () => {
       const rare: ReadonlySet<string> = new Set([
         'peer-frame-cut-short',
         'peer-replies-cut-short',
@@ -92,7 +92,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(peer.counters.framesReceived - before.framesReceived).toBe(100);
     });
 
-    test('a node that has not joined turns down the calls that need it, and begins none of them', async () => {
+    test('a node that has not joined rejects calls that require membership, without starting them', async () => {
       const replica = new Replica();
       const { route } = await serve(replica, {
         notServing: ({ needsJoined }) => (needsJoined ? 'the node is starting' : undefined),
@@ -108,7 +108,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(replica.asked.map(({ $case }) => $case)).toEqual(['read']);
     });
 
-    test('what a handler throws or rejects with becomes a reply, and only bugs are told', async () => {
+    test('a handler error becomes a reply, and only bugs are reported', async () => {
       const [malformed, disk, bug] = [new MalformedError('nonsense'), new Error('disk'), new Error('bug')];
       const told: unknown[] = [];
       const handlers: PeerCallHandlers = {
@@ -144,7 +144,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(told).toEqual([bug]);
     });
 
-    test('a call that a replica turns down on a rare path was not begun', async () => {
+    test('a call rejected by fault injection is not started', async () => {
       const replica = new Replica();
       const env: Env = { ...harness.env, rarePath: (path) => path === 'replica-overloaded' };
       const { route } = await serve(replica, { env });
@@ -159,7 +159,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(replica.asked).toEqual([]);
     });
 
-    test('frames are cut at their size, and a call above it travels alone', async () => {
+    test('splits frames at the size limit, and sends a larger call alone', async () => {
       const { route } = await serve(new Replica());
       const peer = link(route.address, {}, { frameBytesMax: 10_000 });
       await harness.until(() => peer.connected, 'the connection');
@@ -171,7 +171,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(peer.counters.framesSent).toBe(6);
     });
 
-    test('calls fail at once, but never inside the call, while nobody is there', async () => {
+    test('calls to an unreachable peer fail promptly, but never synchronously', async () => {
       const { listener } = await listen(() => {});
       await listener.close();
       const states: LinkState[] = [];
@@ -195,7 +195,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       const outcomes: CallOutcome[] = [];
       peer.call(merge(10), 60, (outcome) => outcomes.push(outcome));
       const startedMs = harness.env.clock.monotonicMs();
-      await harness.until(() => outcomes.length === 1, 'the time-out');
+      await harness.until(() => outcomes.length === 1, 'the timeout');
       expect(harness.env.clock.monotonicMs() - startedMs).toBeGreaterThanOrEqual(55);
       expect(outcomes).toEqual([{ kind: 'timed-out', sent: true }]);
       for (const response of replica.responses)
@@ -205,7 +205,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(peer.counters.timedOut).toBe(1);
     });
 
-    test('a connection on which calls wait and nothing comes is given up, pauses between calls not counted', async () => {
+    test('drops a connection that stays silent while calls are pending, not counting idle time', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route } = await serve(replica);
@@ -229,7 +229,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       await harness.until(() => outcomes.at(-1)?.kind === 'reply', 'the reply');
     });
 
-    test('a broken stream makes what was sent lost and what was queued not sent; the link returns', async () => {
+    test('a broken stream marks sent calls as lost and queued calls as not sent, then reconnects', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route } = await serve(replica);
@@ -256,9 +256,9 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(outcomes[1]).toBe('second reply  true');
     });
 
-    test('calls behind a stream that takes nothing: queued ones were certainly not sent', async () => {
+    test('calls queued behind a stalled stream are reported as not sent', async () => {
       let incoming: FrameStream | undefined;
-      // A peer that greets without reading, then or ever.
+      // This peer sends its handshake but never reads.
       const { route } = await listen((_channel, stream) => {
         incoming = stream;
         stream.send(
@@ -294,13 +294,13 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(lost).toBeGreaterThan(0);
       expect(notSent).toBeGreaterThan(0);
       expect(lost + notSent).toBe(rest.length);
-      // In order: what was lost came before what was never sent.
+      // All lost calls precede the unsent calls.
       expect(kinds.slice(0, lost).every((kind) => kind === 'lost reset')).toBe(true);
-      // Around 4 MiB of 100 kB calls were queued, within the bound.
+      // About 4 MiB of 100 kB calls were queued, which is within the limit.
       expect(notSent).toBeLessThanOrEqual(42);
     });
 
-    test('a call that waited behind a full stream until its deadline was not sent', async () => {
+    test('a call that expires behind a full stream is reported as not sent', async () => {
       const { route } = await listen((_channel, stream) => {
         stream.send(
           ExchangeResponse.encode({
@@ -315,11 +315,11 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       await harness.until(() => true, 'a moment');
       const outcomes: CallOutcome[] = [];
       peer.call(read(1), 50, (outcome) => outcomes.push(outcome));
-      await harness.until(() => outcomes.length === 1, 'the time-out');
+      await harness.until(() => outcomes.length === 1, 'the timeout');
       expect(outcomes).toEqual([{ kind: 'timed-out', sent: false }]);
     });
 
-    test('a peer that comes back on the same address is found again', async () => {
+    test('reconnects to a peer that restarts on the same address', async () => {
       const first = await serve(new Replica());
       const address = { host: '127.0.0.1', port: first.listener.port };
       const states: string[] = [];
@@ -339,7 +339,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(replica.asked.length).toBe(1);
     });
 
-    test('told that its peer is there, a link does not wait its pause out', async () => {
+    test('a link skips its backoff when notified that the peer is up', async () => {
       let isMember = false;
       const greeted: string[] = [];
       const { route } = await serve(new Replica(), {
@@ -354,20 +354,20 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       );
       await harness.until(
         () => rejections.length === 1,
-        'the refusal, after which it waits for half an hour',
+        'the rejection, which starts a half-hour backoff',
       );
       expect(greeted).toEqual([]);
       isMember = true;
       peer.redial();
       await harness.until(() => peer.connected, 'the connection');
       expect(greeted).toEqual(['n1']);
-      // Connected, it stays as it is.
+      // Redialing has no effect on a connected link.
       peer.redial();
       await harness.until(() => greeted.length === 1 && peer.connected, 'nothing else');
       expect(peer.counters.connects).toBe(1);
     });
 
-    test('closing the link ends every call and connects no more', async () => {
+    test('closing the link ends every call and stops reconnecting', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route, server } = await serve(replica);
@@ -386,7 +386,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         { kind: 'not-sent', reason: 'closed' },
         { kind: 'not-sent', reason: 'closed' },
       ]);
-      await harness.until(() => server.callsInFlight === 0, 'the server to let go');
+      await harness.until(() => server.callsInFlight === 0, 'the server to release the calls');
       expect(peer.counters.connects).toBe(1);
     });
   });

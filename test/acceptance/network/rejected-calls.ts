@@ -1,4 +1,4 @@
-/** What a server and a link refuse: bytes that make no sense, and calls beyond their bounds. */
+/** Tests how servers and links reject malformed input and calls that exceed their limits. */
 
 import { describe, expect, test } from 'vitest';
 import {
@@ -12,12 +12,12 @@ import type { LinkState } from '../../../src/peer-link/peer-link.ts';
 import { errorKinds, helloOf, layoutAt, merge, type NetworkBed, Replica, read } from './network-bed.ts';
 
 export function rejectedCalls(name: string, { harness, listen, serve, link }: NetworkBed): void {
-  describe(`${name}: what makes no sense`, () => {
+  describe(`${name}: malformed input`, () => {
     test.each<[string, (hello: Uint8Array) => Uint8Array[]]>([
       ['noise', () => [new Uint8Array([255, 255, 255, 255, 1, 2, 3])]],
-      ['noise after the greeting', (hello) => [hello, new Uint8Array([18, 200, 1, 5])]],
+      ['noise after the handshake', (hello) => [hello, new Uint8Array([18, 200, 1, 5])]],
       [
-        'a call before the greeting',
+        'a call before the handshake',
         () => [
           ExchangeRequest.encode({
             layoutVersion: 1,
@@ -26,8 +26,8 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
           }).finish(),
         ],
       ],
-      ['two greetings', (hello) => [hello, hello]],
-    ])('is cut off by the server: %s', async (_what, frames) => {
+      ['two handshakes', (hello) => [hello, hello]],
+    ])('makes the server disconnect: %s', async (_what, frames) => {
       const faults: string[] = [];
       const { route, server } = await serve(new Replica(), {
         onMalformed: ({ message }) => faults.push(message),
@@ -45,7 +45,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(server.counters.malformedFrames).toBe(1);
     });
 
-    test('is cut off by the link, calls are lost, and it tries again', async () => {
+    test('makes the link disconnect, report its calls as lost, and reconnect', async () => {
       let round = 0;
       const { route } = await listen((_channel, stream) => {
         round++;
@@ -72,7 +72,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(peer.counters.malformedFrames).toBe(1);
     });
 
-    test('a peer that never greets is given up, and tried again', async () => {
+    test('a link times out and retries if the peer never sends a handshake', async () => {
       const { route } = await listen((_channel, stream) => stream.onFrame(() => {}));
       const states: LinkState[] = [];
       const peer = link(route.address, {}, { helloTimeoutMs: 30 });
@@ -81,7 +81,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(states[0]).toMatchObject({ kind: 'disconnected', reason: 'silent' });
     });
 
-    test('a caller that never greets is let go', async () => {
+    test('a server disconnects a caller that never sends a handshake', async () => {
       const { route } = await serve(new Replica(), {}, { helloTimeoutMs: 30 });
       const stream = harness.network.dial(route.address, 'data');
       let closed = false;
@@ -93,8 +93,8 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
     });
   });
 
-  describe(`${name}: bounds of the server`, () => {
-    test('another layout is refused, call by call, with the version of the receiver', async () => {
+  describe(`${name}: server limits`, () => {
+    test('rejects each call from a different layout, and returns the map version of the receiver', async () => {
       const replica = new Replica();
       const { route } = await serve(replica, { layout: layoutAt(8) });
       let version = 7;
@@ -102,7 +102,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
       peer.call(merge(1), 5_000, (outcome) => outcomes.push(outcome));
-      await harness.until(() => outcomes.length === 1, 'the refusal');
+      await harness.until(() => outcomes.length === 1, 'the rejection');
       expect(outcomes[0]).toEqual({
         kind: 'reply',
         reply: {
@@ -121,7 +121,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(errorKinds(outcomes)).toEqual([ReplicaError_Kind.KIND_WRONG_LAYOUT, 'reply']);
     });
 
-    test('a call that was placed by a newer map waits until the receiver has it', async () => {
+    test('a call routed by a newer map waits until the receiver has that map', async () => {
       const replica = new Replica();
       const reached = Promise.withResolvers<void>();
       const layout = { serving: 7, newest: 7, reached: () => reached.promise };
@@ -134,7 +134,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       peer.call(merge(1), 5_000, (outcome) => outcomes.push(outcome), 7);
       await harness.until(
         () => heard.length === 1 && outcomes.length === 1,
-        'the news, and the call of before',
+        'the map notification and the earlier call',
       );
       expect(heard).toEqual(['n1']);
       expect(replica.asked.length).toBe(1);
@@ -144,7 +144,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(replica.contexts.map(({ placedBy }) => placedBy)).toEqual([7, 8]);
     });
 
-    test('a call that waits for a map in vain is refused, and nothing is done', async () => {
+    test('a call whose map never arrives is rejected without being executed', async () => {
       const replica = new Replica();
       const { route } = await serve(replica);
       const peer = link(route.address, { layoutVersion: () => 2 });
@@ -155,7 +155,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(replica.asked).toEqual([]);
     });
 
-    test('too many calls, or too many bytes, are refused as overload', async () => {
+    test('rejects too many calls or bytes as overload', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route, server } = await serve(replica, {}, { callsInFlightMax: 3, bytesInFlightMax: 10_000 });
@@ -168,7 +168,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       peer.call(merge(10), 5_000, note);
       peer.call(merge(10), 5_000, note);
       peer.call(merge(10), 5_000, note);
-      await harness.until(() => outcomes.length === 2, 'the refusals');
+      await harness.until(() => outcomes.length === 2, 'the rejections');
       expect(errorKinds(outcomes)).toEqual([
         ReplicaError_Kind.KIND_OVERLOADED,
         ReplicaError_Kind.KIND_OVERLOADED,
@@ -181,7 +181,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(server.callsInFlight).toBe(0);
     });
 
-    test('replies that would fill the memory turn into overload, for reads only', async () => {
+    test('replaces read replies that would exceed the memory limit with overload errors', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route } = await serve(replica, {}, { bytesInFlightMax: 100_000 });
@@ -190,7 +190,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       const outcomes: CallOutcome[] = [];
       for (let i = 0; i < 3; i++) peer.call(read(i), 5_000, (outcome) => outcomes.push(outcome));
       await harness.until(() => replica.asked.length === 3, 'the calls');
-      // All at once: nothing is sent in between.
+      // Reply to all calls in one tick, so that nothing is flushed in between.
       harness.env.timers.endOfTick(() => {
         for (const response of replica.responses) {
           response({
@@ -207,7 +207,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       ]);
     });
 
-    test('an answer above the largest frame is an error of its own call, and the others go on', async () => {
+    test('a reply above the frame size limit fails only its own call', async () => {
       const replica = new Replica();
       replica.responding = false;
       const { route } = await serve(replica, {}, { replyBytesMax: 50_000 });
@@ -225,7 +225,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(peer.connected).toBe(true);
     });
 
-    test('a call whose time has passed is not started', async () => {
+    test('does not start an expired call', async () => {
       const replica = new Replica();
       const { route, server } = await serve(replica);
       const stream = harness.network.dial(route.address, 'data');
@@ -248,7 +248,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(server.counters.expired).toBe(1);
     });
 
-    test('a node that stood still makes no write that its caller gave up, and merges what it missed', async () => {
+    test('after a pause, a node skips writes whose callers timed out, but applies the merges that it missed', async () => {
       const replica = new Replica();
       const { route } = await serve(replica, { arrivedMs: () => harness.env.clock.monotonicMs() - 40_000 });
       const peer = link(route.address);
