@@ -1,5 +1,3 @@
-/** Converts the error that ended a call to a gRPC status, and counts rejections. */
-
 import type { StatusObject } from '@grpc/grpc-js';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
 import type { Env } from '../env/env.ts';
@@ -85,7 +83,6 @@ export class CallFailures {
     return grpcStatusOf(item);
   }
 
-  /** Returns the status of a call whose handler threw `error`. */
   failed(method: Method, error: unknown, call: IncomingCall, request?: Buffer): StatusObject {
     const attempt = attemptOf(method, call, request);
     const item = itemStatusOfError(error, attempt, this.#dependencies.reportIncident);

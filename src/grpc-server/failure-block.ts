@@ -3,7 +3,6 @@
 import type { StatusObject } from '@grpc/grpc-js';
 import { encodeFields, type Field } from '../http2/hpack-encoder.ts';
 
-/** The headers that start every response. */
 export const responseFields: readonly Field[] = [
   [':status', '200'],
   ['content-type', 'application/grpc+proto'],

@@ -57,7 +57,6 @@ export abstract class PlainCall {
     else this.#onOver = listener;
   }
 
-  /** Called when the stream has closed. */
   over(): void {
     this.isOver = true;
     this.#received = noBytes;

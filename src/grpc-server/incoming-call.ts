@@ -31,9 +31,7 @@ export interface IncomingUnaryCall extends IncomingCall {
   readonly stream: CallStream;
   /** Sets the single listener that is called when the call ends, whether or not it succeeded. */
   onceOver(listener: () => void): void;
-  /** Ends the call with OK and this message. */
   response(message: Buffer): void;
-  /** Ends the call with this status and no message. */
   fail(status: StatusObject): void;
 }
 
@@ -54,9 +52,7 @@ export interface UnreadRequest {
 
 export type RejectUnread = (request: UnreadRequest) => StatusObject;
 
-/** The entry points to which transports deliver calls. */
 export interface CallRoutes {
-  /** Unary handlers, keyed by path. */
   readonly unary: ReadonlyMap<string, TakeUnaryCall>;
   readonly rejectUnread: RejectUnread;
 }

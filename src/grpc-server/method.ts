@@ -1,5 +1,3 @@
-/** Describes a service method to its handler, and encodes and decodes its messages. */
-
 import type { Permission } from '../core/access/permission.ts';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
 import { encodeMessage } from './encode-message.ts';

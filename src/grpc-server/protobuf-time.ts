@@ -1,5 +1,3 @@
-/** Converts google.protobuf.Timestamp and Duration to and from internal units. */
-
 import { invalid } from '../core/coordinator/failure.ts';
 import type { Duration } from '../gen/google/protobuf/duration.ts';
 import type { Timestamp } from '../gen/google/protobuf/timestamp.ts';

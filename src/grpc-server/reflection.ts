@@ -134,7 +134,6 @@ interface DescribedFile {
   readonly imports: readonly string[];
 }
 
-/** Indexes the files of a descriptor set by name and by symbol. */
 class DescribedFiles {
   readonly #files = new Map<string, DescribedFile>();
   /** Maps the full name of a message, enum, service or method to the file that defines it. */

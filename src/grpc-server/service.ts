@@ -51,7 +51,6 @@ export interface Call {
   readonly rights: CallerRights | undefined;
 }
 
-/** A server-streaming call. */
 export interface StreamingCall<Response> extends Call {
   /** Sends a response. Under backpressure, returns a promise that resolves when the next response may be sent. */
   send(response: Response): Promise<void> | undefined;

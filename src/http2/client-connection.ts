@@ -10,7 +10,6 @@ import { encodeFields, type Field } from './hpack-encoder.ts';
 import { Http2Stream } from './stream.ts';
 
 export interface ClientConnectionDependencies extends ConnectionDependencies {
-  /** The request headers. */
   readonly request: readonly Field[];
   /** Called with the response headers, and again with the trailers. */
   readonly onHeaders: (fields: readonly HeaderField[]) => void;

@@ -56,7 +56,6 @@ export class ConnectionLife {
     this.idle();
   }
 
-  /** Records that data was received. */
   active(nowMs: number): void {
     this.#activeMs = nowMs;
   }
@@ -80,7 +79,6 @@ export class ConnectionLife {
     env.timers.after(this.#options.keepaliveTimeoutMs, () => this.#heard());
   }
 
-  /** Handles a ping acknowledgment. */
   answered(data: Buffer): void {
     if (data.equals(goodbyeData)) this.#heard();
   }

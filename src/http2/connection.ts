@@ -37,7 +37,6 @@ import { ResetMemory } from './reset-memory.ts';
 import type { Http2Stream, Session, StreamHost } from './stream.ts';
 
 export interface ConnectionOptions extends LifeOptions {
-  /** The maximum number of concurrent streams. */
   readonly streamsMax: number;
   /** The initial receive window of each stream. Defaults to the RFC's 65,535 bytes. */
   readonly streamWindow?: number;
@@ -159,7 +158,6 @@ export abstract class Connection implements StreamHost, Session {
   /** Handles GOAWAY (6.8). The peer has not processed any stream after `lastStreamId`. */
   protected abstract goneAway(lastStreamId: number, code: number): void;
 
-  /** Flushes the output and closes the connection. */
   protected end(): void {
     if (this.isOver) return;
     this.isOver = true;

@@ -31,7 +31,6 @@ export class FloodGuard {
     charge(this.#resets, nowMs, 'too many stream resets');
   }
 
-  /** Records that a DATA frame was sent or received. */
   data(): void {
     // Cap the credit, so that a client can't save it up for a flood.
     this.#freeFrames = Math.min(this.#freeFrames + idleFramesPerData, idleFramesPerSecond);

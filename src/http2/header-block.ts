@@ -17,7 +17,6 @@ const blockFramesMax = 64;
 /** Receives a complete block, which is `bytes` from `start` to `end`. */
 export type TakeBlock = (block: HeaderBlockHead, bytes: Buffer, start: number, end: number) => void;
 
-/** The properties of the HEADERS frame that starts a block. */
 export interface HeaderBlockHead {
   readonly streamId: number;
   readonly endStream: boolean;

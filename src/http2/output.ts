@@ -19,7 +19,6 @@ const keptBufferBytes = 64 * 1024;
 /** The maximum size of a sent frame, even if the peer allows more. */
 const sentFrameBytesMax = 64 * 1024;
 
-/** The result of one send step. */
 export type Sent = 'more' | 'nothing' | 'blocked';
 
 export interface SendingStream {
@@ -203,7 +202,6 @@ export class Output {
     this.#bytes(text, 0, text.length);
   }
 
-  /** Writes the buffered frames immediately. */
   flush(): void {
     if (this.#socket.destroyed) {
       this.drop();

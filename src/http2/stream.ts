@@ -5,7 +5,6 @@ import { errorCodes } from './frame.ts';
 import type { HeaderBlock } from './hpack-encoder.ts';
 import type { Output, SendingStream, Sent } from './output.ts';
 
-/** Receives the events of a stream. */
 export interface StreamReceiver {
   /** Delivers a body chunk, which is never modified afterward. Call `credit` after consuming it, so that the peer can send more. */
   body(bytes: Buffer): void;
@@ -68,7 +67,6 @@ export class Http2Stream implements SendingStream {
   #pieces: Piece[] | undefined;
   #trailers: HeaderBlock | 'none' | undefined;
   #credited = 0;
-  /** The number of bytes sent since `movedMs`. */
   #sentBytes = 0;
 
   constructor(host: StreamHost, id: number, sendWindow: number, contentLength: number | undefined) {

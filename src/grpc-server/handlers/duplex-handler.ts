@@ -30,7 +30,6 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
   readonly #incoming: GrpcJsCall;
   readonly #sender: MessageSender;
   #listener: DuplexListener<unknown> | undefined;
-  /** True once a message has been delivered to the listener. */
   #delivered = false;
   #ended = false;
 

@@ -1,5 +1,3 @@
-/** The components shared by all method handlers. */
-
 import type { Clock, Env } from '../../env/env.ts';
 import type { Admission } from '../admission.ts';
 import { CallFailures, type CallFailuresDependencies } from '../call-failures.ts';

@@ -1,5 +1,3 @@
-/** Adapts grpc-js calls to `IncomingCall`. */
-
 import type { Metadata, ServerUnaryCall, StatusObject, sendUnaryData } from '@grpc/grpc-js';
 import {
   type CallStream,
@@ -78,7 +76,6 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
   }
 }
 
-/** Returns the HTTP/2 stream underlying a grpc-js call. */
 export function streamOf(call: object): CallStream {
   // grpc-js has no public way to check whether it has ended a call. `server.test.ts` fails if this private member is removed.
   return (call as { readonly call: { readonly stream: CallStream } }).call.stream;

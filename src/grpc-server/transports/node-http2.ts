@@ -121,7 +121,6 @@ function endSessionWhenOld(
   session.on('close', () => ageing.cancel());
 }
 
-/** Passes grpc-js responses through `completeStatus`. */
 function correctResponses(
   stream: ServerHttp2Stream,
   request: IncomingHttpHeaders,

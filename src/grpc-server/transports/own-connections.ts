@@ -1,5 +1,3 @@
-/** Manages the connections of the built-in HTTP/2 server. */
-
 import type { Socket } from 'node:net';
 import type { LimitConfig } from '../../config/config.ts';
 import type { UploadBudget } from '../../core/admission/upload-window.ts';
