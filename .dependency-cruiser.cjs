@@ -40,8 +40,7 @@ module.exports = {
     {
       name: 'core-knows-no-shell',
       severity: 'error',
-      comment:
-        'core cannot import the shell: declare an interface in core, and implement it in the shell',
+      comment: 'core cannot import the shell: declare an interface in core, and implement it in the shell',
       from: sources('^src/core/'),
       to: outside('core'),
     },
@@ -76,16 +75,14 @@ module.exports = {
     {
       name: 'layout-stands-on-config',
       severity: 'error',
-      comment:
-        'any folder may import layout, so layout may import only config, env and core',
+      comment: 'any folder may import layout, so layout may import only config, env and core',
       from: sources('^src/layout/'),
       to: outside('layout|config|env|core'),
     },
     {
       name: 'tls-stands-on-config',
       severity: 'error',
-      comment:
-        'tls authenticates connections, and cannot import the protocols that run over them',
+      comment: 'tls authenticates connections, and cannot import the protocols that run over them',
       from: sources('^src/tls/'),
       to: outside('tls|config|observe|env|core'),
     },
@@ -99,15 +96,15 @@ module.exports = {
     {
       name: 'http2-stands-on-env',
       severity: 'error',
-      comment: 'http2 and grpc only transport bytes, and cannot import client or node code: pass in a receiver',
+      comment:
+        'http2 and grpc only transport bytes, and cannot import client or node code: pass in a receiver',
       from: sources('^src/(http2|grpc)/'),
       to: outside('http2|grpc|env|core'),
     },
     {
       name: 'grpc-server-stands-on-env',
       severity: 'error',
-      comment:
-        'grpc-server only transports client messages: api supplies the handlers through an interface',
+      comment: 'grpc-server only transports client messages: api supplies the handlers through an interface',
       from: sources('^src/grpc-server/'),
       to: outside('grpc-server|grpc|http2|tls|gen|config|observe|env|core'),
     },
@@ -122,8 +119,7 @@ module.exports = {
     {
       name: 'only-api-and-node-know-the-grpc-server',
       severity: 'error',
-      comment:
-        'api converts client messages to internal types: pass those types on, not the messages',
+      comment: 'api converts client messages to internal types: pass those types on, not the messages',
       from: { path: '^src/', pathNot: '^src/(grpc-server|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
       to: { path: '^src/grpc-server/' },
     },

@@ -15,12 +15,11 @@ export function checkLockfile(text: string): Outcome {
   const faults: string[] = [];
   for (const [path, entry] of Object.entries(packages)) {
     if (entry.resolved !== undefined && entry.link !== true) {
-      faults.push(
-        `${path} has a registry URL: run npm install with omit-lockfile-registry-resolved=true`,
-      );
+      faults.push(`${path} has a registry URL: run npm install with omit-lockfile-registry-resolved=true`);
     }
     for (const name of Object.keys(entry.optionalDependencies ?? {})) {
-      if (!isLocked(packages, path, name)) faults.push(`${path} may need ${name}, which is not in the lockfile`);
+      if (!isLocked(packages, path, name))
+        faults.push(`${path} may need ${name}, which is not in the lockfile`);
     }
   }
   if (faults.length > 0) return { kind: 'failed', output: `${faults.join('\n')}\n` };

@@ -54,9 +54,7 @@ const statuses: {
       ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
       `not enough replicas: the consistency level requires ${replicas(failure.required)}, but the key has ${failure.alive} available; the request was not executed. ` +
         (failure.advice ??
-          (failure.alive === 0
-            ? 'Retry when a replica is available'
-            : 'Retry later, or use a weaker level')),
+          (failure.alive === 0 ? 'Retry when a replica is available' : 'Retry later, or use a weaker level')),
     ),
   'quorum-timeout': (failure, operation) => ({
     code: status.DEADLINE_EXCEEDED,

@@ -108,62 +108,65 @@ const pipelineMessage = (bytes: number): Buffer =>
 const service = '/kindred.v1.KeyValueService';
 
 // Reason 21 is INVALID_REQUEST, 10 is TOO_LARGE.
-describe.each(['own', 'node'] as const)('%s HTTP/2: an unreadable write is reported as not applied', (http2) => {
-  test.each([
-    ['too large', 'Put', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
-    ['too large and truncated', 'Put', grpcMessage(putRequest, 0, 100_001), {}, 8, 10],
-    ['two messages', 'Put', Buffer.concat([grpcMessage(putRequest), grpcMessage(putRequest)]), {}, 12, 21],
-    ['no message', 'Put', undefined, {}, 12, 21],
-    ['compressed without an encoding', 'Put', grpcMessage(putRequest, 1), {}, 13, 21],
-    ['an unknown encoding', 'Put', grpcMessage(putRequest, 1), { 'grpc-encoding': 'nonsense' }, 12, 21],
-    ['gzip garbage', 'Put', grpcMessage(Buffer.from('no'), 1), { 'grpc-encoding': 'gzip' }, 13, 21],
-    [
-      'too large after decompression',
-      'Put',
-      grpcMessage(gzipSync(Buffer.alloc(100_001)), 1),
-      { 'grpc-encoding': 'gzip' },
-      8,
-      10,
-    ],
-    ['a batch that is too large', 'BatchWrite', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
-    ['a pipeline whose first message is too large', 'Pipeline', pipelineMessage(100_001), {}, 8, 10],
-    ['an unknown method', 'Append', grpcMessage(putRequest), {}, 12, 21],
-  ] as const)('%s', async (_, method, body, headers, code, reason) => {
-    await start({ http2, messageBytesMax: 100_000 });
-    const path = { ':path': `${service}/${method}`, ...headers };
-    const response = await rawCall(port.address, path, body);
-    expect(response).toMatchObject({
-      grpcStatus: String(code),
-      pushback: '-1',
-      detail: { reason, writeOutcome: 1, safeToRetry: true },
+describe.each(['own', 'node'] as const)(
+  '%s HTTP/2: an unreadable write is reported as not applied',
+  (http2) => {
+    test.each([
+      ['too large', 'Put', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
+      ['too large and truncated', 'Put', grpcMessage(putRequest, 0, 100_001), {}, 8, 10],
+      ['two messages', 'Put', Buffer.concat([grpcMessage(putRequest), grpcMessage(putRequest)]), {}, 12, 21],
+      ['no message', 'Put', undefined, {}, 12, 21],
+      ['compressed without an encoding', 'Put', grpcMessage(putRequest, 1), {}, 13, 21],
+      ['an unknown encoding', 'Put', grpcMessage(putRequest, 1), { 'grpc-encoding': 'nonsense' }, 12, 21],
+      ['gzip garbage', 'Put', grpcMessage(Buffer.from('no'), 1), { 'grpc-encoding': 'gzip' }, 13, 21],
+      [
+        'too large after decompression',
+        'Put',
+        grpcMessage(gzipSync(Buffer.alloc(100_001)), 1),
+        { 'grpc-encoding': 'gzip' },
+        8,
+        10,
+      ],
+      ['a batch that is too large', 'BatchWrite', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
+      ['a pipeline whose first message is too large', 'Pipeline', pipelineMessage(100_001), {}, 8, 10],
+      ['an unknown method', 'Append', grpcMessage(putRequest), {}, 12, 21],
+    ] as const)('%s', async (_, method, body, headers, code, reason) => {
+      await start({ http2, messageBytesMax: 100_000 });
+      const path = { ':path': `${service}/${method}`, ...headers };
+      const response = await rawCall(port.address, path, body);
+      expect(response).toMatchObject({
+        grpcStatus: String(code),
+        pushback: '-1',
+        detail: { reason, writeOutcome: 1, safeToRetry: true },
+      });
+      expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} refused ${code} ${reason}`]);
+      // An earlier attempt may have reached a node that accepts such requests.
+      const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
+      expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });
+      expect(port.coordination.writes).toBe(0);
     });
-    expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} refused ${code} ${reason}`]);
-    // An earlier attempt may have reached a node that accepts such requests.
-    const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
-    expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });
-    expect(port.coordination.writes).toBe(0);
-  });
 
-  test('a read has no outcome', async () => {
-    await start({ http2, messageBytesMax: 100_000 });
-    const response = await rawCall(port.address, {}, grpcMessage(Buffer.alloc(100_001)));
-    expect(response).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
-  });
+    test('a read has no outcome', async () => {
+      await start({ http2, messageBytesMax: 100_000 });
+      const response = await rawCall(port.address, {}, grpcMessage(Buffer.alloc(100_001)));
+      expect(response).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
+    });
 
-  test('an oversized second message in a pipeline does not report the first as not applied', async () => {
-    await start({ http2, messageBytesMax: 100_000 });
-    port.coordination.before = () => new Promise<void>(() => {});
-    const client = new RawHttp2Client(port.server.port);
-    client.send(frameTypes.headers, endHeaders, 1, callHeaders(`${service}/Pipeline`, []));
-    client.send(frameTypes.data, 0, 1, pipelineMessage(1));
-    await expect.poll(() => port.coordination.writes).toBe(1);
-    client.send(frameTypes.data, 0, 1, pipelineMessage(100_001).subarray(0, 1_000));
-    await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('10');
-    const detail = errorDetailOf(Buffer.from(client.headers.at(-1)?.[detailsTrailer] ?? '', 'base64'));
-    expect(detail).toMatchObject({ reason: 10, writeOutcome: 2 });
-    client.socket.destroy();
-  });
-});
+    test('an oversized second message in a pipeline does not report the first as not applied', async () => {
+      await start({ http2, messageBytesMax: 100_000 });
+      port.coordination.before = () => new Promise<void>(() => {});
+      const client = new RawHttp2Client(port.server.port);
+      client.send(frameTypes.headers, endHeaders, 1, callHeaders(`${service}/Pipeline`, []));
+      client.send(frameTypes.data, 0, 1, pipelineMessage(1));
+      await expect.poll(() => port.coordination.writes).toBe(1);
+      client.send(frameTypes.data, 0, 1, pipelineMessage(100_001).subarray(0, 1_000));
+      await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('10');
+      const detail = errorDetailOf(Buffer.from(client.headers.at(-1)?.[detailsTrailer] ?? '', 'base64'));
+      expect(detail).toMatchObject({ reason: 10, writeOutcome: 2 });
+      client.socket.destroy();
+    });
+  },
+);
 
 test('rejects non-gRPC requests at the HTTP level', async () => {
   await start();

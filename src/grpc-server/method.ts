@@ -36,7 +36,8 @@ export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure
       kind: 'invalid',
       reason: 'invalid-request',
       field: 'message',
-      problem: "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files",
+      problem:
+        "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files",
     };
   }
 }

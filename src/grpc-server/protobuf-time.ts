@@ -13,7 +13,8 @@ export function timestampOf(micros: number): Timestamp {
 /** Returns Unix time in microseconds. Throws an OperationError that names `field` if the timestamp is invalid. */
 export function microsOfTimestamp(timestamp: Timestamp, field: string): number {
   const { seconds, nanos } = timestamp;
-  if (nanos < 0 || nanos > nanosMax) throw invalid(field, 'invalid timestamp: nanos must be between 0 and 999,999,999');
+  if (nanos < 0 || nanos > nanosMax)
+    throw invalid(field, 'invalid timestamp: nanos must be between 0 and 999,999,999');
   return seconds * 1_000_000 + Math.floor(nanos / 1000);
 }
 
@@ -28,7 +29,10 @@ export function durationOfMs(ms: number): Duration {
 export function microsOfDuration(duration: Duration, field: string): number {
   const { seconds, nanos } = duration;
   if (Math.abs(nanos) > nanosMax || (seconds > 0 && nanos < 0) || (seconds < 0 && nanos > 0)) {
-    throw invalid(field, 'invalid duration: nanos must be less than one second and have the same sign as seconds');
+    throw invalid(
+      field,
+      'invalid duration: nanos must be less than one second and have the same sign as seconds',
+    );
   }
   return seconds * 1_000_000 + Math.ceil(nanos / 1000);
 }

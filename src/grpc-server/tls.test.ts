@@ -69,32 +69,35 @@ async function rejection({ keyValue }: Clients): Promise<string> {
   return read.details;
 }
 
-test.each(['own', 'node'] as const)('%s HTTP/2: serves calls and streams, and identifies the caller', async (http2) => {
-  const callers = new Set<string>();
-  const onCall = ({ method, caller }: Call): void => {
-    callers.add(`${method} by ${caller?.bearer?.name}`);
-    if (caller !== undefined) expect(caller.commonName).toBe('alice');
-  };
-  const port = await start({ certificates: 'optional' }, { http2, onCall });
-  const known = client(port, alice);
-  await works(known);
-  await works(client(port));
-  const large = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
-  await known.keyValue.put({ key, value: large });
-  let found = 0;
-  for await (const { result } of known.keyValue.batchGet({ keys: [key, key, key] })) {
-    const body = result?.versions[0]?.body;
-    if (body?.$case === 'value') found += body.value.data.length;
-  }
-  expect(found).toBe(3_000_000);
-  expect([...callers].sort()).toEqual([
-    'BatchGet by alice',
-    'Get by alice',
-    'Get by undefined',
-    'Put by alice',
-    'Put by undefined',
-  ]);
-});
+test.each(['own', 'node'] as const)(
+  '%s HTTP/2: serves calls and streams, and identifies the caller',
+  async (http2) => {
+    const callers = new Set<string>();
+    const onCall = ({ method, caller }: Call): void => {
+      callers.add(`${method} by ${caller?.bearer?.name}`);
+      if (caller !== undefined) expect(caller.commonName).toBe('alice');
+    };
+    const port = await start({ certificates: 'optional' }, { http2, onCall });
+    const known = client(port, alice);
+    await works(known);
+    await works(client(port));
+    const large = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
+    await known.keyValue.put({ key, value: large });
+    let found = 0;
+    for await (const { result } of known.keyValue.batchGet({ keys: [key, key, key] })) {
+      const body = result?.versions[0]?.body;
+      if (body?.$case === 'value') found += body.value.data.length;
+    }
+    expect(found).toBe(3_000_000);
+    expect([...callers].sort()).toEqual([
+      'BatchGet by alice',
+      'Get by alice',
+      'Get by undefined',
+      'Put by alice',
+      'Put by undefined',
+    ]);
+  },
+);
 
 test('rejects plaintext with an explanation, also on node:http2', async () => {
   for (const http2 of ['own', 'node'] as const) {

@@ -24,7 +24,8 @@ export function readSettings(bytes: Buffer, start: number, end: number): PeerSet
         if (value > 1) throw new ConnectionError(errorCodes.protocol, 'ENABLE_PUSH must be 0 or 1');
         break;
       case settings.initialWindowSize:
-        if (value > windowMax) throw new ConnectionError(errorCodes.flowControl, 'flow control window is too large');
+        if (value > windowMax)
+          throw new ConnectionError(errorCodes.flowControl, 'flow control window is too large');
         read.initialWindow = value;
         break;
       case settings.maxFrameSize:

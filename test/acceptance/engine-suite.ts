@@ -46,17 +46,14 @@ export function engineSuite(
       expect(engine.get(bytes('nothing'))).toBeUndefined();
     });
 
-    test.each([true, false])(
-      'reads back a written value, and not a deleted one (sync %s)',
-      async (sync) => {
-        await engine.write([put('a', 'first')], { sync });
-        expect(text(engine.get(bytes('a')))).toBe('first');
-        await engine.write([put('a', 'second')], { sync });
-        expect(text(engine.get(bytes('a')))).toBe('second');
-        await engine.write([remove('a'), remove('never there')], { sync });
-        expect(engine.get(bytes('a'))).toBeUndefined();
-      },
-    );
+    test.each([true, false])('reads back a written value, and not a deleted one (sync %s)', async (sync) => {
+      await engine.write([put('a', 'first')], { sync });
+      expect(text(engine.get(bytes('a')))).toBe('first');
+      await engine.write([put('a', 'second')], { sync });
+      expect(text(engine.get(bytes('a')))).toBe('second');
+      await engine.write([remove('a'), remove('never there')], { sync });
+      expect(engine.get(bytes('a'))).toBeUndefined();
+    });
 
     test('keys are ordered by unsigned bytes, with 0x00 and 0xff anywhere in them', async () => {
       const keys = [[0], [0, 0], [0, 0xff], [1], [1, 0], [0x7f], [0x80], [0xff], [0xff, 0], [0xff, 0xff]].map(

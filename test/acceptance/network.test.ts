@@ -64,7 +64,8 @@ async function overSockets(
       for (const startedMs = env.clock.monotonicMs(); ; ) {
         await sleep(2);
         if (condition()) return;
-        if (env.clock.monotonicMs() - startedMs > 60_000) throw new Error(`timed out after a minute waiting for ${what}`);
+        if (env.clock.monotonicMs() - startedMs > 60_000)
+          throw new Error(`timed out after a minute waiting for ${what}`);
       }
     },
     async close() {

@@ -352,10 +352,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         { onRejected: (reason) => rejections.push(reason) },
         { rejectedRetryMs: 3_600_000 },
       );
-      await harness.until(
-        () => rejections.length === 1,
-        'the rejection, which starts a half-hour backoff',
-      );
+      await harness.until(() => rejections.length === 1, 'the rejection, which starts a half-hour backoff');
       expect(greeted).toEqual([]);
       isMember = true;
       peer.redial();
