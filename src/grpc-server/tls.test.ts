@@ -104,7 +104,7 @@ test('rejects plaintext with an explanation, also on node:http2', async () => {
     const port = await start({}, { http2 });
     const plain = clientsOf(port.address);
     cleanups.push(() => plain.channel.close());
-    expect(await rejection(plain)).toMatch(/^this port takes TLS only, and the connection is plain text/);
+    expect(await rejection(plain)).toMatch(/^this port takes TLS only, but the connection is plaintext/);
     expect(port.refused).toEqual(['plain-text']);
     expect(port.coordination.writes).toBe(0);
     await works(client(port));
@@ -128,14 +128,12 @@ test('requests a client certificate, and verifies any that is presented', async 
     await works(client(port, alice));
     if (certificates === 'optional') await works(client(port));
     else
-      expect(await rejection(client(port))).toMatch(
-        /asks for a certificate, and the connection has shown none/,
-      );
+      expect(await rejection(client(port))).toMatch(/requires a client certificate, but none was presented/);
     expect(await rejection(client(port, expired))).toMatch(
-      /the connection has shown expired at 20.*Z, and the clock here says/,
+      /the presented certificate expired at 20.*Z, and the local time is/,
     );
     expect(await rejection(client(port, early))).toMatch(
-      /is valid from 20.*Z on, and the clock here says .* compare the clocks/,
+      /is not valid until 20.*Z, and the local time is .* compare the clocks/,
     );
     expect(await rejection(client(port, foreign))).toMatch(
       /is signed by an authority that is not trusted here/,
@@ -198,13 +196,13 @@ test('rejected connections are limited, time out, and do not block other clients
     const stranger = count % 2 === 0 ? client(port) : clientsOf(port.address);
     cleanups.push(() => stranger.channel.close());
     strangers.push(stranger);
-    expect(await rejection(stranger)).toMatch(/TLS only|asks for a certificate/);
+    expect(await rejection(stranger)).toMatch(/TLS only|requires a client certificate/);
     expect(port.server.connections).toBeLessThanOrEqual(4);
   }
   await works(client(port, alice));
   await expect.poll(() => port.server.connections).toBe(1);
   // A second call gets the same error.
-  expect(await rejection(strangers[0] as Clients)).toMatch(/asks for a certificate/);
+  expect(await rejection(strangers[0] as Clients)).toMatch(/requires a client certificate/);
 });
 
 test('sends GOAWAY before closing a rejected connection', async () => {
@@ -275,7 +273,7 @@ test('logs the reason and source of failed handshakes once', async () => {
   await distrustedTwice();
   expect(port.log).toEqual([
     expect.stringMatching(
-      /"from":"127\.0\.0\.1".*3 connections in a row ended .*: most often .* does not trust/,
+      /"from":"127\.0\.0\.1".*3 consecutive connections closed .*: the client probably does not trust/,
     ),
   ]);
 });
