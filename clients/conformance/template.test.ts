@@ -68,7 +68,7 @@ test('bytes: repeated, given, with one bit flipped', () => {
   expect(variables.fill({ $text: 'xy', times: 2 })).toBe('xyxy');
   expect(variables.fill({ data: { $base64: 'AP8=' } })).toEqual({ data: 'AP8=' });
   variables.set('context', 'AAAA');
-  expect(variables.fill({ $corrupt: '$context' })).toBe('AAEA');
+  expect(variables.fill({ $damaged: '$context' })).toBe('AAEA');
   expect(Buffer.from(String(variables.fill({ $binaryKey: 'a' })), 'base64')).toHaveLength(3 + 256);
 });
 
