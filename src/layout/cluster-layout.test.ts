@@ -33,7 +33,7 @@ function withFourth(layout: ClusterLayout, step: ChangeStep | undefined): Cluste
   };
 }
 
-test('a node that joins owns nothing until the others let it decide', () => {
+test('a joining node owns nothing during the copy phase', () => {
   const layout = new ClusterLayout(config, hash64);
   const heard: number[][] = [];
   layout.onChange(({ number }, before) => heard.push([before.number, number]));
@@ -50,7 +50,7 @@ test('a node that joins owns nothing until the others let it decide', () => {
   expect(heard).toEqual([[1, 2]]);
 });
 
-test('no call is served while a newer map is on its way to the disk', async () => {
+test('serves no calls while a newer map is being stored', async () => {
   const layout = new ClusterLayout(config, hash64);
   expect(layout.serving).toBe(1);
   layout.holdCalls(2);
@@ -67,7 +67,7 @@ test('no call is served while a newer map is on its way to the disk', async () =
   expect(layout.serving).toBe(2);
 });
 
-test('buckets come and go in the same table, which many parts of a node hold', () => {
+test('keeps the same bucket table when buckets are added and removed', () => {
   const layout = new ClusterLayout(config, hash64);
   const { buckets } = layout;
   const { present } = layout.map;
@@ -93,7 +93,7 @@ test('a node that replaces another takes over exactly its partitions', () => {
   expect(layout.placementFor(stableOwnerClass(2)).memberIds).toEqual(['a9', 'n1', 'n3']);
 });
 
-test('while a bucket gets another number of copies, its keys have owners by both, and those of others as ever', () => {
+test('a bucket whose replication factor is changing uses both placements, and other buckets are unaffected', () => {
   const layout = new ClusterLayout(config, hash64);
   const { present } = layout.map;
   const [bucket] = present.buckets as [Bucket];
@@ -117,7 +117,7 @@ test('while a bucket gets another number of copies, its keys have owners by both
   expect(layout.ownersOfKey(recordKeyOf('gone', Buffer.from('k')))).toBeUndefined();
 });
 
-test('the usual number of copies may be more than the members that there were before a change', () => {
+test('the default replication factor may exceed the number of members before a change', () => {
   const layout = new ClusterLayout(config, hash64);
   const joined = withFourth(layout, 'tidy');
   layout.adopt({ ...joined, replication: 4 });

@@ -1,10 +1,8 @@
-/** Where the metrics of the cluster get their numbers from: what the parts of a node count and know. */
-
 import type { NodeId } from '../core/identity.ts';
 import type { ClusterMetrics } from '../observe/cluster-metrics.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
-/** Gives the metrics their readers. They cost nothing until someone scrapes. */
+/** Connects the cluster metrics to their sources. They are read only during a scrape. */
 export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {
   readMembership(metrics, parts);
   readRepair(metrics, parts);
@@ -86,7 +84,7 @@ function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, env }:
   metrics.treesRepaired.readWith(() => trees.progress.repaired);
 }
 
-/** How long the oldest hint for each replica has waited, in milliseconds. */
+/** Returns the age of the oldest hint for each replica. */
 export async function hintAgesMs({
   store,
   env,
@@ -94,8 +92,7 @@ export async function hintAgesMs({
   const ages = new Map<NodeId, number>();
   for (const target of store.hints.targets().keys()) {
     for (const place of await store.hints.oldest(target, undefined, placesMax)) {
-      // The place of a hint may still be there when the hint itself is gone. Hints of earlier releases do not say since when they
-      // wait.
+      // An index entry can outlive its hint. Hints from older releases have no creation time.
       if (
         place.keptAtMicros === 0 ||
         store.hints.get(target, place.recordKey)?.keptAtMicros !== place.keptAtMicros
@@ -108,7 +105,7 @@ export async function hintAgesMs({
   return ages;
 }
 
-/** Places looked at to find the oldest hint that is still there. */
+/** The number of index entries to examine when looking for the oldest hint. */
 const placesMax = 16;
 
 function readTombstones(metrics: ClusterMetrics, { tombstones }: NodeParts): void {

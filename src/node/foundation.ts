@@ -1,4 +1,4 @@
-/** What every part of a node builds on: its environment, log and metrics, the layout, and how busy the node is. */
+/** The objects that every part of a node depends on. */
 
 import type { Config } from '../config/config.ts';
 import type { Hash64 } from '../core/layout/token.ts';
@@ -19,15 +19,14 @@ export interface Foundation {
   readonly log: Logger;
   readonly metrics: Metrics;
   readonly layout: ClusterLayout;
-  /** Hashes record keys. The coordinator and the replica ask for the same key in turn, so the last hash is remembered. */
+  /** Hashes record keys. It caches the last hash, because the coordinator and the replica hash the same key in succession. */
   readonly keyHash64: Hash64;
-  /** Counts the client work that is under way. All parts that accept work share it. */
+  /** Counts the client requests in flight, across all parts that accept requests. */
   readonly admission: Admission;
-  /** Slows down work that no client waits for while the node is busy. */
+  /** Throttles background work while the node is busy. */
   readonly background: BackgroundWork;
-  /** `undefined`: the node has no certificate, and all its ports take plain text. */
+  /** `undefined` if the node has no certificate, in which case all its ports use plaintext. */
   readonly security: SecurePorts | undefined;
-  /** What callers of the client port may do. */
   readonly access: AccessParts;
 }
 

@@ -7,7 +7,7 @@ import { startHttp } from '../observe/http.ts';
 import { silentLogger } from '../observe/log.ts';
 import { joinCluster } from './join-cluster.ts';
 
-test('while a node waits to be added it is alive and not ready', async () => {
+test('a node that is waiting to join is alive but not ready', async () => {
   const [seed, peer, http] = await freePorts(3);
   const path = join(tmpdir(), 'kindred-that-nobody-adds');
   const text = `node: n4
@@ -23,7 +23,7 @@ storage: { path: ${path} }
   const ready = await ask('readyz');
   expect([ready?.status, await ready?.text()]).toEqual([
     503,
-    'not ready: the node waits to be added to the cluster\n',
+    'not ready: the node is waiting to be added to the cluster\n',
   ]);
   expect((await ask('metrics'))?.status).toBe(200);
   givenUp.resolve(undefined);

@@ -1,4 +1,4 @@
-/** The start of a node with `--join`: it waits until the cluster has added it, and takes members and buckets from the cluster map. */
+/** Startup with `--join`. The node waits until the cluster adds it, and takes its members and buckets from the cluster map. */
 
 import { existsSync } from 'node:fs';
 import { type Config, ownMember } from '../config/config.ts';
@@ -26,14 +26,15 @@ import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';
 
-/** A founding member waits this long for a seed that accepts the connection but does not answer. */
+/** A founding member waits this long for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
 
 export interface JoinedCluster {
   /** The configuration with the members and buckets of the cluster. */
   readonly config: Config;
   /**
-   * For `NodeOverrides.joined`. A founding member that reaches no other member has none, and starts from its configuration file.
+   * The value for `NodeOverrides.joined`. A founding member that can't reach any other member starts from its configuration file
+   * instead.
    */
   readonly joined?: ClusterMap;
 }
@@ -43,13 +44,13 @@ export interface JoinClusterOptions {
   readonly env?: Env;
   readonly network?: Network;
   readonly openEngine?: OpenEngine;
-  /** Without it, nothing answers `/healthz` and `/readyz` while the node waits. */
+  /** Serves `/healthz` and `/readyz` while the node waits. */
   readonly openHttpPort?: OpenHttpPort;
 }
 
 /**
- * `config.join` names the seeds. Rejects with JoinError, with IdentityError where the cluster has removed the node, or with JoinGivenUp when
- * `givenUp` resolves.
+ * Contacts the seeds in `config.join`. Rejects with JoinError, with IdentityError if the cluster has removed the node, or with
+ * JoinGivenUp when `givenUp` resolves.
  */
 export async function joinCluster(
   config: Config,
@@ -57,14 +58,14 @@ export async function joinCluster(
   givenUp: Promise<unknown>,
 ): Promise<JoinedCluster> {
   const self = ownMember(config);
-  // A member that starts again needs no seed.
+  // A member that restarts doesn't need a seed.
   const stored = await readStored(config, openEngine);
   if (stored.map !== undefined) requireMember(stored.map, self.id, config.storage.path);
   const known = knownCluster(config, stored);
-  // Go on only if the map names another member that could tell this node a newer map.
+  // Continue only if the map has another member that could send this node a newer map.
   if (known?.joined !== undefined && membersOf(known.joined).length > 1) return known;
   const metrics = new Metrics({ processMetrics: false });
-  // The node does not know yet which cluster this is or who answers there. It does know the cluster's certificate authority.
+  // The node doesn't know the cluster's ID or its members yet, but it does know the cluster's CA.
   const security = securePorts(
     { ...config, cluster: { id: undefined } },
     { env, log, metrics, nodeAt: () => undefined },
@@ -78,12 +79,12 @@ export async function joinCluster(
       const joined = await askSeeds({ env, network: own }, asked);
       return joined === undefined ? known : heardOf(config, stored, joined);
     }
-    // While the node waits, this port answers supervisors. Otherwise they would restart it.
+    // Serve health checks while waiting, so that a supervisor doesn't restart the node.
     http = await openHttpPort?.(
       {
         metrics,
         gate: security?.http,
-        readiness: () => ({ kind: 'unready', reason: 'the node waits to be added to the cluster' }),
+        readiness: () => ({ kind: 'unready', reason: 'the node is waiting to be added to the cluster' }),
       },
       { host: config.listen.host, port: self.httpPort },
     );
@@ -92,15 +93,15 @@ export async function joinCluster(
       {
         ...asked,
         unfit: stored.hasServed
-          ? `${config.storage.path} holds data of a node that was started without --join. To add ${self.id} to the cluster, ` +
-            'start it with an empty directory. To go on with these data, leave --join out'
+          ? `${config.storage.path} contains data from a node that was started without --join. To add ${self.id} to the cluster, ` +
+            'start it with an empty directory. To keep using this data, omit --join'
           : undefined,
         onWaiting: ({ clusterId: found }) =>
           log.info(
-            `${self.id} waits to be added to ${found}. On any machine: kindred cluster plan --add ${self.id}`,
+            `${self.id} is waiting to be added to ${found}. To add it, run: kindred cluster plan --add ${self.id}`,
           ),
         onUnreachable: ({ host, port }, reason) =>
-          log.warn(`${host}:${port} cannot be asked to join, and is tried again: ${reason}`),
+          log.warn(`cannot join through ${host}:${port}; retrying: ${reason}`),
       },
       givenUp,
     );
@@ -114,15 +115,15 @@ export async function joinCluster(
 
 interface Stored {
   readonly map?: ClusterMap | undefined;
-  /** Whether the node has ever served with this data directory. If it has and there is no map, it is a founding member. */
+  /** Whether the node has ever served from this data directory. If it has and there is no map, it's a founding member. */
   readonly hasServed: boolean;
 }
 
-/** What a member can start with when it reaches no other one. */
+/** Returns the cluster that a member can start with when it can't reach any other member. */
 function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster | undefined {
   if (map !== undefined) return { config: underMap(config, map), joined: map };
   const { founding } = config;
-  // A file that names no other member may belong to a node that joins.
+  // A configuration without other members may belong to a joining node.
   const isWhole = founding !== undefined && founding.members.length > 1;
   return hasServed && isWhole ? { config: { ...config, ...founding } } : undefined;
 }
@@ -130,15 +131,15 @@ function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster
 function heardOf(config: Config, { map, hasServed }: Stored, joined: ClusterMap): JoinedCluster {
   if (map !== undefined || !hasServed || joined.number === 1)
     return { config: underMap(config, joined), joined };
-  // The data of a founding member are placed as map 1 says until the node follows the newer map.
+  // A founding member's data is placed according to map 1 until the node adopts the newer map.
   const text = JSON.stringify({ ...JSON.parse(joined.origin), node: config.node });
   const { cluster, members, buckets } = parseConfig({ file: { name: 'map 1 of the cluster', text } }).config;
   return { config: { ...config, cluster, members: withOwnAddress(config, members), buckets }, joined };
 }
 
 /**
- * Asks for a newer map that this member may have missed. It does not wait for an answer: after a full stop all nodes would wait
- * for each other.
+ * Asks the seeds for a newer map that this member may have missed. A response isn't required, because after a full shutdown all
+ * nodes would wait for each other.
  */
 async function askSeeds(
   dependencies: { readonly env: Env; readonly network: Network },
@@ -177,7 +178,7 @@ function withOwnAddress(config: Config, members: readonly MapMember[]): readonly
   return membersAt(members, ({ id }) => (id === config.node ? ownMember(config) : undefined));
 }
 
-/** What the data directory says. Without a map, the directory is new, or its cluster has never changed. */
+/** Reads the data directory. It has no map if it's new or its cluster has never changed. */
 async function readStored({ storage }: Config, openEngine: OpenEngine | undefined): Promise<Stored> {
   if (storage.engine === 'memory' || (openEngine === undefined && !existsSync(storage.path)))
     return { hasServed: false };

@@ -1,4 +1,4 @@
-/** Membership problems that need an operator. `kindred status` shows them. */
+/** Membership problems that need an operator's attention. `kindred status` shows them. */
 
 import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { NodeParts } from './wiring/wiring.ts';

@@ -1,4 +1,4 @@
-/** What a node does when a node that it does not accept has a newer cluster map. This happens after it has lost its disk. */
+/** Handles a rejected caller that has a newer cluster map than this node. This happens after this node loses its disk. */
 
 import { decodeAddress, type MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -7,10 +7,11 @@ import type { DataStore } from '../storage/data-store.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { Foundation } from './foundation.ts';
 
-/** See `ReconfigurationParts`. */
 export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void> | undefined;
 
-/** Fetches the newer map from the caller or from a known member. If the node cannot get it, it stops and asks for `--join`. */
+/**
+ * Fetches the newer map from the caller or a known member. If that fails, the node stops and tells the operator to use `--join`.
+ */
 export async function followMissedMap(
   { log, layout }: Foundation,
   { identity }: DataStore,
@@ -18,14 +19,14 @@ export async function followMissedMap(
   learnFrom: LearnFrom,
 ): Promise<void> {
   if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
-  // A node that knows no other member stops at once, because it would acknowledge writes alone.
+  // A node that knows no other member stops immediately, because it would acknowledge writes alone.
   if (layout.others.length > 0) {
     const address = decodeAddress(caller.address);
     const learning = layout.others.map(({ id }) => learnFrom(id));
     if (address !== undefined) learning.push(learnFrom(caller.nodeId as NodeId, address));
     await Promise.all(learning);
-    // The next handshake leads to another attempt. But a caller of release 0.2.0 does not announce its address, so an empty node
-    // whose known members are all gone would wait indefinitely.
+    // The next handshake triggers another attempt. But a 0.2.0 caller doesn't announce its address, so an empty node whose known
+    // members are all gone would wait indefinitely.
     const isStuck = address === undefined && !layout.isMember(caller.nodeId);
     if (!isStuck || layout.newest > 1 || identity.openedAtMark > 0) return;
   }
@@ -34,5 +35,5 @@ export async function followMissedMap(
     'start it with --join and the address of a member';
   await identity
     .suspend(new EngineError('left-behind', message))
-    .catch((error: unknown) => log.error({ error }, 'the store could not be stopped in good order'));
+    .catch((error: unknown) => log.error({ error }, 'failed to shut down the store cleanly'));
 }

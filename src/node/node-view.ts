@@ -1,4 +1,4 @@
-/** What a node shows of itself and of the cluster as it sees it: topology, status and gauges, from one place. */
+/** A node's view of itself and the cluster, for the topology, the status and the gauges. */
 
 import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
 import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';
@@ -16,7 +16,6 @@ import type { NodeParts } from './wiring/wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
 
-/** One node, this one or another, as this one sees it. */
 export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): NodeView {
   const { peers, env, startedAtMicros } = parts;
   if (node === config.node) {
@@ -33,13 +32,13 @@ export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): Node
   }
   const seen = peers.liveness.viewOf(node);
   const state = seen?.state ?? 'failed';
-  // Heartbeats arrive, but nothing can be sent to the peer. For requests it counts as down.
+  // Heartbeats arrive, but the data connection is broken, so requests treat the peer as down.
   const mute = state === 'up' && !peers.isUp(node);
   return {
     state: mute ? 'suspect' : state,
     reason: mute
-      ? 'it answers heartbeats, but its data channel is broken'
-      : (seen?.reason ?? 'it is no member'),
+      ? 'it responds to heartbeats, but its data connection is broken'
+      : (seen?.reason ?? 'it is not a member'),
     phi: shownPhi(seen?.phi ?? 0),
     lastHeartbeatAgoMs: seen?.lastHeartbeatAgoMs,
     incarnation: seen?.incarnation ?? 0,
@@ -50,7 +49,7 @@ export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): Node
   };
 }
 
-/** Rounded, because phi never quite reaches zero, and `1.3e-15` looks as if it meant something. */
+/** Rounds tiny values to 0, because phi never quite reaches it and `1.3e-15` looks meaningful. */
 export function shownPhi(phi: number): number {
   return phi < 1e-6 ? 0 : phi;
 }
@@ -61,7 +60,7 @@ export function addressesOfNode(layout: ClusterLayout, node: NodeId): NodeAddres
   return { client: `${name}:${clientPort}`, peer: `${name}:${peerPort}` };
 }
 
-/** What needs a person's attention now, a sentence each. */
+/** Returns one sentence for each problem that needs an operator's attention. */
 function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | undefined): readonly string[] {
   const { peers, store } = parts;
   const alarms: string[] = [];
@@ -72,28 +71,28 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
     const aheadMs = Math.abs(peer.clockOffsetMicros ?? 0) / 1000;
     if (aheadMs > config.clock.aheadMsMax) {
       alarms.push(
-        `the clock of ${peer.node} is ${Math.round(aheadMs)} ms away from this node's: set both by NTP`,
+        `the clock of ${peer.node} differs from this node's by ${Math.round(aheadMs)} ms: synchronize both with NTP`,
       );
     }
   }
   if (store.records.corruptRecords > 0) {
     alarms.push(
-      `${store.records.corruptRecords} damaged records wait to be repaired from other replicas: check this node's disk`,
+      `${store.records.corruptRecords} corrupt records are waiting to be repaired from other replicas: check this node's disk`,
     );
   }
   const hintShare = store.hints.bytes / Math.max(1, config.hints.bytesMax);
   if (hintShare > hintShareAlarming) {
     alarms.push(
-      `hints fill ${Math.round(100 * hintShare)} % of hints.bytes_max: beyond it they are dropped, and comparisons have to find what they stood for`,
+      `hints use ${Math.round(100 * hintShare)}% of hints.bytes_max: beyond that limit, they are dropped and anti-entropy must repair the writes`,
     );
   }
   if (isAwaitingVote(parts.layout.map, parts.layout.self.id)) {
-    alarms.push(`this node's new store has no vote on linearizable keys yet: ${reasonWithoutVote(parts)}`);
+    alarms.push(`this node's new store cannot vote on linearizable keys yet: ${reasonWithoutVote(parts)}`);
   }
   const { overdue } = parts.tombstones.collection.counters;
   if (overdue > 0) {
     alarms.push(
-      `${overdue} tombstones wait for a replica that has not been compared with for twice tombstones.grace_ms: bring it back`,
+      `${overdue} tombstones are waiting for a replica that has not completed anti-entropy in twice tombstones.grace_ms: bring that replica back`,
     );
   }
   return [
@@ -107,16 +106,16 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
 function reasonWithoutVote({ storeRebuild, storeCatchUp, layout }: NodeParts): string {
   if (storeRebuild.isCopying) return 'it is still copying them';
   const { uncompared, isLevel: isInSync } = storeCatchUp;
-  if (uncompared.length > 0) return `it has to be compared with ${uncompared.join(', ')}`;
-  if (isInSync) return 'it waits for the next cluster map';
+  if (uncompared.length > 0) return `it must first complete anti-entropy with ${uncompared.join(', ')}`;
+  if (isInSync) return 'it is waiting for the next cluster map';
   return `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${layout.map.clusterId}`;
 }
 
-/** An alarm is raised when hints fill more than this part of their bound. */
+/** An alarm is raised when hints use more than this fraction of their limit. */
 const hintShareAlarming = 0.8;
 /**
- * A peer that is up should be compared with in every interval. After this many intervals without success, and after a minute at
- * least, an alarm is raised.
+ * Anti-entropy should succeed with every live peer in each interval. An alarm is raised after this many intervals without success,
+ * but no sooner than a minute.
  */
 const intervalsAlarming = 10;
 const exchangeMsAlarming = 60_000;
@@ -128,17 +127,18 @@ function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config):
   return antiEntropy.rounds().flatMap(({ peer, waitsSinceMs, lastOutcome }) => {
     const upForMs = peers.liveness.viewOf(peer)?.sinceMs ?? 0;
     const forMs = waitsSinceMs === undefined ? 0 : Math.min(upForMs, nowMs - waitsSinceMs);
-    // No alarm for a peer that is unreachable or has only just come back.
+    // Don't raise an alarm for a peer that is unreachable or has just come back.
     if (forMs <= alarmingMs) return [];
     if (!antiEntropy.pairs().some((pair) => pair.peer === peer)) return [];
-    const last = lastOutcome === undefined ? 'none was begun' : `the last one ended as ${lastOutcome}`;
-    return [`no comparison with ${peer} has ended well for ${Math.round(forMs / 60_000)} minutes: ${last}`];
+    const last =
+      lastOutcome === undefined ? 'no exchange has started' : `the last exchange ended as ${lastOutcome}`;
+    return [`anti-entropy with ${peer} has not succeeded for ${Math.round(forMs / 60_000)} minutes: ${last}`];
   });
 }
 
 /**
- * How long ago the peer that has waited longest was last found equal. Leaves out peers that have not been found equal since this
- * node started.
+ * Returns the time since the last successful exchange with the least recently synced peer. Ignores peers that haven't been synced
+ * since this node started.
  */
 function oldestExchangeMs({ antiEntropy, env }: NodeParts): number | undefined {
   const ages = antiEntropy
@@ -174,10 +174,10 @@ export function snapshotOf(
       keys_compared: antiEntropy.counters.keysCompared,
       keys_repaired: antiEntropy.counters.keysRepaired,
       trees_repaired: trees.progress.repaired,
-      // 0: comparisons are switched off.
+      // 0 means that anti-entropy is disabled.
       comparison_interval_ms: config.antiEntropy.enabled ? config.antiEntropy.intervalMs : 0,
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
-      // Ports on which other machines may speak plain text.
+      // The number of ports that accept plaintext from other machines.
       plain_ports: plainPorts(config).length,
       ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),
       tree_partitions_unbuilt: trees.progress.unbuilt,
@@ -190,7 +190,7 @@ export function snapshotOf(
   };
 }
 
-/** Gives the gauges their readers. They cost nothing until someone scrapes. */
+/** Connects the gauges to their sources. They are read only during a scrape. */
 export function readGauges(
   metrics: Metrics,
   parts: NodeParts,
@@ -243,7 +243,6 @@ export function readGauges(
   });
 }
 
-/** Gives the gauges of the disk their readers. */
 export function readDisk(metrics: Metrics, path: string): void {
   const space = new DiskSpace(path);
   metrics.diskFreeBytes.readWith(() => space.last?.free ?? []);

@@ -7,7 +7,7 @@ import { createLogger } from '../observe/log.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
 import { Node } from './node.ts';
 
-/** The log of a node whose ports are bound to this address, without sockets. */
+/** Returns the log of a node that is configured to listen on this address. It opens no sockets. */
 async function logOf(host: string): Promise<string> {
   const text = JSON.stringify({ members: [{ id: 'n1', host }], storage: { engine: 'memory' } });
   const { config } = parseConfig({ file: { name: 'test', text } });
@@ -38,9 +38,9 @@ async function logOf(host: string): Promise<string> {
   return log;
 }
 
-test('a node warns when other machines may speak plain text with it', async () => {
+test('a node warns when it accepts plaintext from other machines', async () => {
   expect(await logOf('192.0.2.1')).toMatch(
-    /"ports":\["client","peer"\].*whoever reaches these ports can read and change/,
+    /"ports":\["client","peer"\].*anyone who can reach these ports can read and change/,
   );
   expect(await logOf('127.0.0.1')).toBe('');
 });

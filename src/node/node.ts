@@ -1,7 +1,6 @@
 /**
- * A node: the parts that wiring.ts has connected, started and stopped in order. Nothing is decided here.
- *
- * Time, chance, disk and network can be passed in, so the simulator runs this same class.
+ * Starts and stops the parts that wiring.ts has connected. Time, randomness, disk and network can be passed in, so the simulator
+ * runs this same class.
  */
 
 import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
@@ -27,15 +26,13 @@ import { ServiceRunner } from './service-runner.ts';
 import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
-/** `Node.start` was told to give up while the node still waited for others. */
+/** The caller canceled `Node.start` while the node was waiting for its peers. */
 export class StartGivenUp extends Error {
   override readonly name = 'StartGivenUp';
 }
 
-/** One running node. */
 export class Node {
   readonly config: Config;
-  /** This node's coordinator, as the client-facing services use it. */
   readonly coordinator: Coordinator;
   readonly metrics: Metrics;
   readonly #parts: NodeParts;
@@ -57,15 +54,15 @@ export class Node {
     const { layout } = parts;
     layout.onChange((map, before) => {
       const { id } = layout.self;
-      // Otherwise the store stops with an error (wire-peers.ts).
+      // In all other cases, the store stops with an error (membership/store-guard.ts).
       if (!layout.isMember(id) && hasTransferredAllData(id, map, before)) this.#removed.resolve();
     });
   }
 
   /**
-   * Opens the HTTP port, the store, the links to the peers, and at last the port for clients. Rejects with EngineError or
-   * IdentityError (the data directory), or NetworkError (a port), with what to do; then nothing is left open. A node may have to
-   * wait for others: when `givenUp` resolves meanwhile, the start rejects with StartGivenUp.
+   * Opens the HTTP port, the store, the peer links and finally the client port. Rejects with EngineError or IdentityError for a
+   * problem with the data directory, or NetworkError for a port, and leaves nothing open. Rejects with StartGivenUp if `givenUp`
+   * resolves while the node is waiting for its peers.
    */
   static async start(
     config: Config,
@@ -77,18 +74,17 @@ export class Node {
     const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
     const readiness = (): Readiness => {
-      const reason = node === undefined ? 'the node opens its store' : node.unreadyReason;
+      const reason = node === undefined ? 'the node is opening its store' : node.unreadyReason;
       return reason === undefined ? { kind: 'ready' } : { kind: 'unready', reason };
     };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
-    // Opened first, because reading a large store and waiting for other nodes take long. Supervisors would restart a node that
-    // does not answer.
+    // Open this port first, because reading a large store and waiting for peers can be slow, and supervisors restart a node that
+    // doesn't respond.
     const http = (overrides.openHttpPort ?? startHttp)(
       { metrics: { text: () => metrics.text(endOfTick) }, readiness, gate: security?.http },
       { host: config.listen.host, port: layout.self.httpPort },
     );
-    // If the port is in use, this same node is probably running already. Then the store cannot be opened either, and its error
-    // says so.
+    // If the port is in use, this node is probably already running. Opening the store then fails with a clearer error.
     http.catch(() => {});
     let parts: NodeParts;
     try {
@@ -114,55 +110,54 @@ export class Node {
     return node;
   }
 
-  /** Resolves with the error when the disk has failed: nothing is acknowledged any more, and the process should exit. */
+  /** Resolves with the error if the disk fails. The node then acknowledges no more writes, and the process should exit. */
   get failed(): Promise<EngineError> {
     return this.#failed.promise;
   }
 
-  /** Resolves when the cluster has removed this node: it holds nothing that the others lack, and the process may end. */
+  /** Resolves when the cluster has removed this node. All its data has been transferred, so the process may exit. */
   get removed(): Promise<void> {
     return this.#removed.promise;
   }
 
-  /** The ports in use. */
   get addresses(): { readonly client: number; readonly http: number } {
     return { client: this.#server?.port ?? 0, http: this.#http?.port ?? 0 };
   }
 
-  /** Why this node cannot serve now, or `undefined`: its disk works, and a quorum of every key's replicas can be reached. */
+  /** The reason that this node can't serve requests, or `undefined` if it's ready. */
   get unreadyReason(): string | undefined {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers } = this.#parts;
-    if (this.#server === undefined) return 'the node waits for an answer of the other nodes';
+    if (this.#server === undefined) return 'the node is waiting for a response from its peers';
     const placement = layout.placementFor(stableOwnerClass(layout.replication));
     return unreadyReason({ store, placement, isUp: (node) => peers.isUp(node) });
   }
 
-  /** What is under way in this node, and what needs attention: what the diagnostic service shows. */
+  /** The gauges and alarms that the diagnostic service shows. */
   get snapshot(): NodeSnapshot {
     const snapshot = snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
     return { ...snapshot, alarms: [...snapshot.alarms, ...membershipAlarms(this.#parts)] };
   }
 
-  /** Drains: refuses new requests, finishes what is in flight within `deadlineMs`, then closes peers and store. */
+  /** Rejects new requests, waits up to `deadlineMs` for those in flight, and then closes the peer links and the store. */
   stop(options: { readonly deadlineMs: number }): Promise<void> {
     this.#stopped ??= this.#close(options.deadlineMs);
     return this.#stopped;
   }
 
-  /** Greets the other nodes, and waits until they have accepted this node's store. */
+  /** Connects to the peers, and waits until they have accepted this node's store. */
   async #join(givenUp: Promise<unknown> | undefined): Promise<void> {
     const { peers, store } = this.#parts;
     await peers.start(this.#parts.peerCalls);
-    // This comes before the mark is stored. A start that no peer has judged must not hide from the next start what the peers
-    // know. A store that a peer has just refused does not wait for anybody.
+    // Wait before saving a new watermark. Otherwise, a start that no peer has checked could hide a rollback from the next start. A
+    // store that a peer rejects stops waiting immediately.
     const failure = await Promise.race([
       peers.joined,
       this.#failed.promise,
       ...(givenUp === undefined ? [] : [givenUp.then(() => new StartGivenUp())]),
     ]);
     if (failure !== undefined) throw failure;
-    // All peers that might know more of this store than its own data do have accepted it.
+    // Every peer that could have detected a rollback has accepted this store.
     if (peers.hasJoined) {
       await store.identity.forgetFormer();
       await store.identity.acceptLayout();
@@ -197,14 +192,14 @@ export class Node {
         replica: store.identity.replicaId.toString(16),
         engine: this.config.storage.engine,
       },
-      `node ${this.config.node} serves clients on ${this.config.listen.host}:${this.addresses.client}`,
+      `node ${this.config.node} is serving clients on ${this.config.listen.host}:${this.addresses.client}`,
     );
     const plain = plainPorts(this.config);
     if (plain.length > 0) {
       log.warn(
         { ports: plain },
-        'other machines may speak plain text with this node: whoever reaches these ports can read and change everything. ' +
-          'Set up TLS, or close the ports to all but those who need them (docs/operating/security.md)',
+        'this node accepts plaintext connections from other machines: anyone who can reach these ports can read and change all data. ' +
+          'Enable TLS, or restrict access to the ports (docs/operating/security.md)',
       );
     }
   }

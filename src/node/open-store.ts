@@ -1,5 +1,3 @@
-/** Opens the data directory of a node, and logs what operators have to know about it. */
-
 import type { Config } from '../config/config.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -10,7 +8,7 @@ import { openEngine } from '../storage/engines/open-engine.ts';
 import type { Foundation } from './foundation.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 
-/** Opens the data directory, and logs what was found there. Rejects with EngineError or IdentityError. */
+/** Opens the data directory and logs any recovery. Rejects with EngineError or IdentityError. */
 export async function openStore(
   { env, log, metrics, layout }: Foundation,
   config: Config,
@@ -39,15 +37,18 @@ export async function openStore(
   );
   tellWhatWasFound(store, log, config.storage.path);
   store.onFailure((error) => {
-    // What arrives while the store closes is refused too, and is no failure of the disk.
+    // Writes that arrive during shutdown are rejected too, but that isn't a disk failure.
     if (error.code === 'closed') return;
-    log.fatal({ error }, `${stoppedBecause(error)}, nothing is acknowledged any more: ${error.message}`);
+    log.fatal(
+      { error },
+      `${stoppedBecause(error)}, so the node no longer acknowledges writes: ${error.message}`,
+    );
   });
   store.records.onCorrupt((recordKey) => {
     metrics.corruptRecords.add();
     log.error(
       { recordKey: Buffer.from(recordKey).toString('base64') },
-      'a stored record failed its checksum: it is not served, and is repaired from its other replicas',
+      'a stored record failed its checksum; it will be repaired from the other replicas and is not served until then',
     );
   });
   return store;
@@ -56,31 +57,31 @@ export async function openStore(
 function tellWhatWasFound(store: DataStore, log: Logger, path: string): void {
   if (store.tailDropped) {
     log.warn(
-      'the log ended in a half-written batch, which was dropped: what a power failure leaves of writes that nobody ' +
-        'acknowledged. Rotted bits at its very end look the same; then acknowledged writes are missing here, and the ' +
+      'dropped a partially written batch at the end of the log. A power failure can leave one, and its writes were never ' +
+        'acknowledged. Corruption at the end of the log looks the same; in that case this node is missing acknowledged writes, and the ' +
         'other replicas have them',
     );
   }
   if (store.quarantinedAt !== undefined) {
     log.warn(
       { setAsideTo: store.quarantinedAt, path },
-      `the data of this node were older than deletions that the other replicas have since forgotten: they were set aside in ` +
-        `${store.quarantinedAt}, and the node begins empty, under a new replica id, to be rebuilt from its peers. Nothing was ` +
-        'deleted: remove the directory when nobody needs it any more',
+      `this node's data is older than tombstones that the other replicas have garbage-collected, so it was moved to ` +
+        `${store.quarantinedAt}. The node is starting empty with a new replica ID, and will be rebuilt from its peers. Nothing was ` +
+        'deleted: remove that directory when you no longer need it',
     );
   }
   const { replicaId, formerReplicaId } = store.identity;
   if (formerReplicaId !== undefined) {
     log.warn(
       { replica: replicaId.toString(16), formerReplica: formerReplicaId.toString(16) },
-      'the data directory is a copy or an earlier state (restored, moved to another disk, or cloned): the node took a new replica id. What the ' +
-        'directory holds is merged with what the other replicas have. Writes that the node acknowledged after the copy was ' +
-        'made are missing here until comparisons with the other replicas, or reads at QUORUM, have brought them back',
+      'the data directory is a copy or an earlier state (restored, moved to another disk, or cloned), so the node took a new replica ID. Its ' +
+        'data will be merged with the other replicas. Writes that the node acknowledged after the copy was ' +
+        'made are missing from it until anti-entropy or QUORUM reads repair them',
     );
   }
 }
 
-/** Who this store is, as the replica asks it. */
+/** Adapts the store's identity for the replica. */
 export function identityOf(store: DataStore, env: Env): Identity {
   const { identity } = store;
   const { epochs } = identity;

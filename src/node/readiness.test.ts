@@ -13,7 +13,7 @@ function reason(failure: EngineError | undefined, ...down: readonly string[]): s
   return unreadyReason({ store: { failure }, placement, isUp: (node) => !down.includes(node) });
 }
 
-test('readyz blames the disk for a store that was set back: the reason is what happened', () => {
+test('readiness reports a rolled-back store instead of blaming the disk', () => {
   expect(reason(new EngineError('set-back', 'the data store of n1 opened 4 s behind'))).toBe(
     'this store may not go on: the data store of n1 opened 4 s behind',
   );

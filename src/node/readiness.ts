@@ -1,4 +1,4 @@
-/** Whether a node can serve: asked by load balancers at /readyz, and shown by `kindred status`. */
+/** The readiness check behind /readyz and `kindred status`. */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
@@ -12,7 +12,7 @@ export interface ReadinessDependencies {
   readonly isUp: (node: NodeId) => boolean;
 }
 
-/** Why the node cannot serve now. `undefined`: its disk works, and for every key a quorum of its replicas can be reached. */
+/** Returns the reason that the node isn't ready. It's ready if its disk works and it can reach a quorum of every key's replicas. */
 export function unreadyReason({ store, placement, isUp }: ReadinessDependencies): string | undefined {
   if (store.failure !== undefined) return `${stoppedBecause(store.failure)}: ${store.failure.message}`;
   const down = new Set<NodeId>();

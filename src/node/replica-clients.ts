@@ -1,4 +1,4 @@
-/** The replicas of all members, this node's own among them, as the coordinator and the hints ask them. */
+/** Clients for the replicas of all members, including this node. The coordinator and hint replay use them. */
 
 import { PeerReplica } from '../coordinator/peer-replica.ts';
 import type { ReplicaClient } from '../coordinator/replica-client.ts';

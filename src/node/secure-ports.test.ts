@@ -16,7 +16,7 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
 
-test('health answers everybody, and metrics those who may see them', async () => {
+test('health checks are public, and metrics require permission', async () => {
   const authority = await TestAuthority.create();
   const credentials = new TestCredentials();
   cleanups.push(() => credentials.remove());
@@ -61,7 +61,7 @@ test('health answers everybody, and metrics those who may see them', async () =>
   expect(await ask('/metrics', anybody)).toEqual([403, expect.stringMatching(/asks for a certificate/)]);
   const [status, body] = await ask('/metrics', scraper);
   expect(status).toBe(200);
-  // Probes of health are refused nothing.
+  // Health probes are never rejected.
   expect(body).toMatch(/kindred_certificate_days_left\{certificate="node"\} 36[45]/);
   expect(body).toMatch(/kindred_connections_refused_total\{port="http",reason="plain-text"\} 1$/m);
   expect(body).toMatch(/kindred_connections_refused_total\{port="http",reason="no-certificate"\} 1$/m);

@@ -1,4 +1,4 @@
-/** The certificates of a node, and what each of its ports demands of a connection. */
+/** A node's certificates, and the TLS requirements of each of its ports. */
 
 import type { Config } from '../config/config.ts';
 import type { Caller } from '../core/tls/caller.ts';
@@ -15,7 +15,7 @@ import { Gate, type GateOptions } from '../tls/gate.ts';
 
 export interface SecurePorts {
   readonly certificates: Certificates;
-  /** `undefined`: the port takes plain text from everybody. The same holds for the other gates. */
+  /** Each gate is `undefined` if its port accepts plaintext from any caller. */
   readonly clients: Gate | undefined;
   readonly http: Gate | undefined;
   readonly peers: PeerSockets | undefined;
@@ -25,11 +25,11 @@ export interface SecurePortsDependencies extends Pick<SecureSocketsDependencies,
   readonly env: Env;
   readonly log: Logger;
   readonly metrics: Metrics;
-  /** Whether the cluster has other members now. Default: whether the configuration names other members or a node to join. */
+  /** Whether the cluster currently has other members. By default, it's true if the configuration has other members or seeds. */
   readonly hasPeers?: () => boolean;
 }
 
-/** `undefined`: the node has no certificate. Throws ConfigError when its files cannot be used. */
+/** Returns `undefined` if the node has no certificate. Throws ConfigError if the certificate files are unusable. */
 export function securePorts(
   {
     tls,
@@ -65,7 +65,7 @@ export function securePorts(
   );
   metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);
   const bounds = {
-    // Clients that begin handshakes and do not finish them must leave room for others.
+    // Unfinished handshakes must not use up all connections.
     handshakesMax: Math.min(limits.handshakesMax, Math.ceil(limits.connectionsMax / 2)),
     handshakeMsMax: limits.handshakeMsMax,
   };
@@ -92,7 +92,7 @@ export function securePorts(
             certificates: clientCertificates,
             protocol: 'http/1.1',
             servesStrangers: true,
-            // Probes must always get a connection, and this port accepts few.
+            // This port accepts few connections, and health probes must always get one.
             handshakesMax: httpConnectionsMax / 2,
           }),
     peers:
@@ -105,7 +105,7 @@ export function securePorts(
               gate: gate('peer', {
                 tls: peers === 'required' ? 'required' : 'optional',
                 certificates: 'required',
-                // Strangers learn nothing about the cluster. The greeting that follows says which node it is.
+                // Unknown callers learn nothing about the cluster. The handshake that follows identifies the node.
                 problemOf: (caller) => impostorProblem(caller, undefined, names),
                 protocol: 'h2',
                 // Every other node may open all its channels at once.
@@ -117,19 +117,20 @@ export function securePorts(
   };
 }
 
-/** What callers are told to do, for each port. */
+/** The advice in each port's error messages. */
 const advice = {
   client: {
-    plainText: 'connect with TLS, and trust the authority of the cluster (kindred --ca ca.crt)',
+    plainText: "connect with TLS and trust the cluster's CA (kindred --ca ca.crt)",
     noCertificate:
-      'show that of a client (kindred --cert alice.crt --key alice.key). Some TLS libraries hold it back when no authority of this cluster has signed it',
+      "present a client certificate (kindred --cert alice.crt --key alice.key). Some TLS libraries don't send a certificate that the cluster's CA hasn't signed",
   },
   http: {
-    plainText: 'ask with https://',
-    noCertificate: 'show that of a client (curl --cert alice.crt --key alice.key)',
+    plainText: 'use https://',
+    noCertificate: 'present a client certificate (curl --cert alice.crt --key alice.key)',
   },
   peer: {
-    plainText: 'start the other node with tls.peers: preferred, and then all with required',
-    noCertificate: 'set tls.certificate of the other node',
+    plainText:
+      'restart the other node with tls.peers: preferred, and then all nodes with tls.peers: required',
+    noCertificate: 'set tls.certificate on the other node',
   },
 } as const;

@@ -1,4 +1,4 @@
-/** What a node finds in its data directory decides whether it is still a member. */
+/** The contents of a node's data directory decide whether it's still a member. */
 
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
@@ -13,7 +13,7 @@ import { EngineError } from '../storage/engine.ts';
 import { joinCluster } from './join-cluster.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
-/** As a disk: what it holds is there after it was closed. */
+/** Like a disk, it keeps its contents after it's closed. */
 class LastingEngine extends ControlledEngine {
   override close(): Promise<void> {
     return Promise.resolve();
@@ -45,7 +45,7 @@ function configOf(node: string, members: readonly string[], join = false): Confi
   return parseConfig({ file: { name: 'test.yaml', text: JSON.stringify(file) } }).config;
 }
 
-/** All of a node but its doors. */
+/** A node without its client and HTTP ports. */
 async function open(config: Config, engine: ControlledEngine, joined?: ClusterMap): Promise<NodeParts> {
   const parts = await wireNode(config, {
     network,
@@ -61,7 +61,7 @@ async function close({ peers, store }: NodeParts): Promise<void> {
   await store.close();
 }
 
-/** Leaves a later map of the same members in the data directory, as it is after `change`. */
+/** Stores a later map with the same members, after applying `change` to it. */
 async function saveMap(parts: NodeParts, change: Partial<ClusterMap>): Promise<void> {
   await parts.store.identity.saveClusterMap(encodeMap({ ...parts.layout.map, number: 5, ...change }), 2);
 }
@@ -71,7 +71,7 @@ async function makeCopy({ store }: NodeParts): Promise<void> {
   await store.identity.retire(new EngineError('set-back', 'it was copied'));
 }
 
-test('a removed node that starts with --join is refused as without it', async () => {
+test('rejects a removed node even if it starts with --join', async () => {
   const engine = new LastingEngine();
   const before = await open(configOf('n2', ['n1', 'n2']), engine);
   const { members, buckets } = before.layout.map.present;
@@ -88,7 +88,7 @@ test('a removed node that starts with --join is refused as without it', async ()
   await expect(joining).rejects.toMatchObject(removed);
 });
 
-test('a copy of lost data is refused by its own map', async () => {
+test('a copy of a lost store is rejected by its own map', async () => {
   const engine = new LastingEngine();
   const config = configOf('n2', ['n1', 'n2']);
   const before = await open(config, engine);
@@ -98,7 +98,7 @@ test('a copy of lost data is refused by its own map', async () => {
   await expect(open(config, engine)).rejects.toMatchObject({ name: 'IdentityError', code: 'removed' });
 });
 
-test('a copy of lost data that knows no map is refused by the members', async () => {
+test('the members reject a copy of a lost store that has no map', async () => {
   const members = ['n1', 'n2'];
   const copied = new LastingEngine();
   const before = await open(configOf('n2', members), copied);
@@ -117,7 +117,7 @@ test('a copy of lost data that knows no map is refused by the members', async ()
   });
 });
 
-test('an empty member whose file is newer than map 1 takes the map, and is accepted', async () => {
+test('an empty member whose configuration is newer than map 1 adopts the map and is accepted', async () => {
   const n1 = await open(configOf('n1', ['n1']), new ControlledEngine());
   const config = configOf('n2', ['n1', 'n2']);
   const { members, buckets } = config;
@@ -132,7 +132,7 @@ test('an empty member whose file is newer than map 1 takes the map, and is accep
     .toBe(n1.peers.gossip.state.get('n1', 'layout'));
 });
 
-test('founding members with --join start again after all have stopped, and learn what they have missed', async () => {
+test('founding members with --join restart after a full shutdown and fetch the maps that they missed', async () => {
   const members = ['n1', 'n2'];
   const engines = [new LastingEngine(), new LastingEngine()] as const;
   for (const [index, engine] of engines.entries()) {

@@ -1,5 +1,3 @@
-/** The cluster map that a node begins with: the one in its store, or the one that it heard when it was added. */
-
 import {
   asWritten,
   type Config,
@@ -17,8 +15,8 @@ import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';
 
 /**
- * Makes the layout follow the map from the start. Rejects with EngineError, or with IdentityError if the node is no longer a
- * member.
+ * Adopts the map in the store, or the one that the node received when it joined. Rejects with EngineError, or with IdentityError if
+ * the node is no longer a member.
  */
 export async function adoptStoredMap(
   { layout, log }: Foundation,
@@ -31,7 +29,7 @@ export async function adoptStoredMap(
   if (text !== undefined && map === undefined) {
     throw new IdentityError(
       'damaged',
-      `the cluster map in ${config.storage.path} does not decode. Empty the data directory and start the node with --join: it is rebuilt from its peers`,
+      `cannot decode the cluster map in ${config.storage.path}. Empty the data directory and start the node with --join to rebuild it from its peers`,
     );
   }
   if (joined !== undefined && mayStartWithJoinedMap(joined, map, identity.highWaterMicros > 0)) {
@@ -44,7 +42,7 @@ export async function adoptStoredMap(
   if (isLost(map, { replicaId, formerReplicaId: former?.replicaId ?? 0 }))
     throw removedNode(map, layout.self.id, config.storage.path);
   layout.adopt(map);
-  // A node that joined has taken them from the map.
+  // A node that joined got its members and buckets from the map.
   if (joined !== undefined) return;
   const { buckets } = map.present;
   // Addresses are left out of the comparison, because the configured ones are still used to find members.
@@ -59,13 +57,13 @@ export async function adoptStoredMap(
   if (differences.length > 0) {
     log.warn(
       { map: map.number, differences: asWritten(differences) },
-      'members and buckets of the configuration are not used any more: the cluster has changed them while it ran. "kindred cluster export" ' +
-        'prints them as they are',
+      'ignoring the members and buckets in the configuration, because the cluster has changed them at runtime. "kindred cluster export" ' +
+        'prints the current ones',
     );
   }
 }
 
-/** Throws IdentityError where the map in the data directory `path` does not name the node. */
+/** Throws IdentityError if the node isn't a member in the map that is stored at `path`. */
 export function requireMember(map: ClusterMap, node: NodeId, path: string): void {
   if (!membersOf(map).some(({ id }) => id === node)) throw removedNode(map, node, path);
 }
@@ -73,7 +71,7 @@ export function requireMember(map: ClusterMap, node: NodeId, path: string): void
 function removedNode({ clusterId }: ClusterMap, node: NodeId, path: string): IdentityError {
   return new IdentityError(
     'removed',
-    `${node} was removed from ${clusterId}, and the data in ${path} must not come back. To add the node again, start it with an ` +
+    `${node} was removed from ${clusterId}, so the data in ${path} must not be used again. To add the node back, start it with an ` +
       'empty data directory and --join',
   );
 }

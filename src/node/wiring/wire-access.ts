@@ -1,5 +1,3 @@
-/** Constructs access control, the audit log and the verifier of JSON Web Tokens. */
-
 import { AccessControl } from '../../access/access-control.ts';
 import { AccessObserver } from '../../access/access-observer.ts';
 import { AuditLog } from '../../access/audit-log.ts';
@@ -30,7 +28,7 @@ export async function wireAccess(
 ): Promise<AccessParts> {
   const { auditLog: path, auditWrites: writes } = access;
   const audit = path === undefined ? undefined : new AuditLog({ env, log }, { path, node, writes });
-  // The library is loaded only when it is needed, because most nodes do not use it.
+  // Most nodes don't use JWTs, so load the library only when it's needed.
   const jwt =
     access.jwt && new (await import('../../access/jwt-verifier.ts')).JwtVerifier({ env, log }, access.jwt);
   if (jwt !== undefined) {

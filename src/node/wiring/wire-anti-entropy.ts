@@ -1,5 +1,3 @@
-/** Builds anti-entropy: who compares, who answers, and what operators may start. Part of the composition root. */
-
 import type { SampledStore } from '../../api/admin/divergence.ts';
 import type { Config } from '../../config/config.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';

@@ -1,5 +1,3 @@
-/** The coordinator, and the replicas that it asks. Part of the composition root. */
-
 import type { Config } from '../../config/config.ts';
 import { Coordinator } from '../../coordinator/coordinator.ts';
 import type { HintedWrites } from '../../coordinator/hinted-write.ts';
@@ -11,7 +9,7 @@ import { replicaClients } from '../replica-clients.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 import type { Tombstones } from './wire-tombstones.ts';
 
-/** The most keys that may wait for a repair. */
+/** The maximum number of keys that can wait for a repair. */
 const repairsMax = 10_000;
 
 export function wireCoordinator(

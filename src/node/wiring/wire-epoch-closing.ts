@@ -1,4 +1,4 @@
-/** How this node keeps the clocks of its records short. Part of the composition root. */
+/** Constructs vector clock compaction. */
 
 import type { Config } from '../../config/config.ts';
 import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';

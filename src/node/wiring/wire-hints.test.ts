@@ -25,7 +25,7 @@ const { config } = parseConfig({
   environment: {},
 });
 
-/** A node without hints, and a record to keep as one. */
+/** Returns a node without hints, and a record to store as a hint. */
 async function openWithRecord() {
   const store = await openStore();
   const { record, bytes } = written(await store.write('k', 'v'));
@@ -33,7 +33,7 @@ async function openWithRecord() {
   return { store, record };
 }
 
-test('a change waits for hints of keys whose owners change, and a node that leaves for all', async () => {
+test('a change waits for the hints of keys that move, and a leaving node waits for all of its hints', async () => {
   const foundation = await createFoundation(config, {});
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
@@ -73,7 +73,7 @@ test('a change waits for hints of keys whose owners change, and a node that leav
 
 const lost = nodeId('n2');
 
-/** A node that keeps a hint for n2, which is down, of a key that this node does not own. */
+/** Returns a node that stores a hint for n2, which is down. The node isn't a replica of the key. */
 async function startWithLost() {
   const env = new FakeEnv();
   const foundation = await createFoundation(config, { env });
@@ -102,7 +102,7 @@ async function startWithLost() {
   return { foundation, given, look, store, name, replay };
 }
 
-test('what was kept for a member that was declared lost goes to the other owners', async () => {
+test('hints for a lost member go to the other replicas', async () => {
   const { foundation, given, look, store, name, replay } = await startWithLost();
   const { layout } = foundation;
   const { present } = layout.map;
@@ -112,7 +112,7 @@ test('what was kept for a member that was declared lost goes to the other owners
   const change = { step: 'tidy', other: present, without: [lost] } as const;
   layout.adopt({ ...layout.map, number: 2, change });
   await look();
-  // It stays an owner, and the next change replaces it.
+  // It stays a replica until the next change replaces it.
   expect(given).toEqual([]);
   layout.adopt({ ...layout.map, number: 3, change: { ...change, step: 'copy' } });
   await look();
@@ -120,7 +120,7 @@ test('what was kept for a member that was declared lost goes to the other owners
   await replay.stop();
 });
 
-test('what was kept for a lost member reaches the next owner, too', async () => {
+test('hints for a lost member also reach its successor', async () => {
   const { foundation, given, look, store, name, replay } = await startWithLost();
   const { layout } = foundation;
   const { present } = layout.map;

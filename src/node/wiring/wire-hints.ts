@@ -1,5 +1,3 @@
-/** Constructs hinted handoff: storing hints, replaying them, and waiting for them during a membership change. */
-
 import type { Config } from '../../config/config.ts';
 import type { HintedWrites } from '../../coordinator/hinted-write.ts';
 import type { ReplicaClient } from '../../coordinator/replica-client.ts';

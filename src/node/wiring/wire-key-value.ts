@@ -1,5 +1,3 @@
-/** KeyValueService, with what it needs of the node. Part of the composition root. */
-
 import {
   type KeyValueDependencies,
   type KeyValueService,

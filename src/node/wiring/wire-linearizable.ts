@@ -53,7 +53,7 @@ export function wireLinearizable(
   return { keyCoordinator, leaders, keyMaintenance, keyCollection };
 }
 
-/** What other nodes ask of this one as an owner and as a leader. */
+/** The handlers for this node's acceptor and leader roles. */
 export function linearizableCalls(
   { env, layout }: Foundation,
   { store, agreed: records }: ReplicaParts,

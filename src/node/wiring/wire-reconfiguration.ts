@@ -1,4 +1,4 @@
-/** How the node follows the cluster map, and what it does when owners change. Part of the composition root. */
+/** Constructs the services that follow the cluster map and move data during a membership change. */
 
 import type { Config } from '../../config/config.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -17,7 +17,6 @@ import type { Foundation } from '../foundation.ts';
 import { hintLateMs } from './wire-hints.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
-/** What follows the cluster map, in a node. */
 export interface ReconfigurationParts {
   readonly reconfiguration: Reconfiguration;
   readonly changePart: ChangePart;

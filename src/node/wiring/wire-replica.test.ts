@@ -19,7 +19,7 @@ const { config } = parseConfig({
   environment: {},
 });
 
-test('a record that waits while the cluster map changes is refused', async () => {
+test('rejects a record that was waiting while the cluster map changed', async () => {
   const foundation = await createFoundation(config, {});
   const store = await openStore(foundation, config, {});
   const { records } = await wireReplica(foundation, store, config);
@@ -33,7 +33,7 @@ test('a record that waits while the cluster map changes is refused', async () =>
   await store.close();
 });
 
-test('a damaged record is given up when it was found lost twice, and not because an earlier one of its key was', async () => {
+test('gives up a corrupt record only after that same record was found lost twice', async () => {
   const foundation = await createFoundation(config, {});
   const engine = new ControlledEngine();
   const store = await openStore(foundation, config, { openEngine: async () => engine });

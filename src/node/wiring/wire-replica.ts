@@ -1,4 +1,4 @@
-/** Wires this node's records, and everything that follows their changes, such as the Merkle trees and the tombstone index. */
+/** Constructs this node's replica and everything that tracks its changes, such as the Merkle trees and the tombstone index. */
 
 import type { Config } from '../../config/config.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
@@ -23,15 +23,14 @@ import { identityOf } from '../open-store.ts';
 import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
 import { type CheckedTombstones, checkTombstones } from './wire-tombstones.ts';
 
-/** The parts of a node that hold and follow its records. */
 export interface ReplicaParts {
   readonly store: DataStore;
   readonly clock: HybridClock;
   readonly identity: Identity;
   readonly replica: Replica;
-  /** The same for linearizable keys. */
+  /** The replica's linearizable keys. */
   readonly agreed: LinearizableRecords;
-  /** The replica, asked by record key instead of by place. */
+  /** The replica, addressed by record key alone. */
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
   readonly trees: ReplicaTrees;
@@ -39,15 +38,15 @@ export interface ReplicaParts {
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
   readonly storedBytes: StoredBytes;
-  /** The storage format with values that merge by themselves. */
+  /** The storage format that CRDTs need. */
   readonly dataTypes: FormatOnDemand;
-  /** The storage format with keys that have a group. */
+  /** The storage format that key groups need. */
   readonly groups: FormatOnDemand;
-  /** `watched` is told of each new version. While it's `undefined`, writes pay only for that check. */
+  /** `watched` is called for each new version. While it's `undefined`, writes pay only for that check. */
   readonly followers: { watched: ((place: RecordPlace) => void) | undefined };
 }
 
-/** Reads what is stored of trees and tombstones. Rejects with EngineError. */
+/** Loads the stored trees and tombstones. Rejects with EngineError. */
 export async function wireReplica(
   foundation: Foundation,
   store: DataStore,
@@ -71,7 +70,7 @@ export async function wireReplica(
       trees.changed(place, before, after, sync);
       lateWrites.changed(place);
       storedBytes.changed(place, before, after);
-      // Records that are only collected, or written again unchanged, are no news.
+      // Watchers aren't notified of garbage collection or unchanged rewrites.
       if (after !== undefined && after !== before) followers.watched?.(place);
     },
     isWalked: (partition) => trees.isWalked(partition),
@@ -119,13 +118,13 @@ export async function wireReplica(
       onRead: closeWhenRead(foundation, { closing, replica, records: () => records }),
       onRepaired: (partition) =>
         log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
-      // Also called for a run that the end of the node interrupts. A failed store has told its own listeners.
-      onError: (error) => log.debug({ error }, 'trees could not be read or stored'),
+      // Shutdown can also interrupt a run, and the store reports its own failures.
+      onError: (error) => log.debug({ error }, 'failed to read or save the Merkle trees'),
     },
     { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
   );
   const lateWrites = new LateWrites({ layout, exchanges: checked.log });
-  // Opened before anything is written, because the trees must know by then what is stored of them.
+  // The trees must load their saved state before the first write.
   await trees.open();
   layout.onChange((map, before) => {
     checked.layoutChanged(map, before);
@@ -135,7 +134,7 @@ export async function wireReplica(
     storedBytes.layoutChanged();
   });
   store.records.onCorrupt((recordKey) => {
-    // The tree no longer counts the damaged record, so the cached copy must not replace it.
+    // The tree no longer counts the corrupt record, so the cached copy must not replace it.
     recordCache.delete(nameOf(recordKey));
     trees.damaged(recordKey);
     closing.beginAnew();

@@ -1,4 +1,4 @@
-/** Scans: this node as a home that lists its records, and as the node that clients ask. Part of the composition root. */
+/** Constructs both sides of a scan: the replica that lists its records, and the coordinator. */
 
 import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import type { Config } from '../../config/config.ts';

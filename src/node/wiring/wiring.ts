@@ -1,6 +1,6 @@
 /**
- * The composition root: builds every part of a node from its configuration and connects the services. They do not import each
- * other; each declares what it needs from the others.
+ * The composition root, which builds every part of a node and connects the services. Services never import each other. Each one
+ * declares the interfaces that it needs.
  */
 
 import { forwardedCalls } from '../../api/key-value/forwarded-calls.ts';
@@ -39,14 +39,13 @@ import { wireScan } from './wire-scan.ts';
 import { type Tombstones, wireTombstones } from './wire-tombstones.ts';
 import { wireChangeFeed, wireWatches } from './wire-watch.ts';
 
-/** Everything a node consists of. */
 export interface NodeParts
   extends Foundation,
     ReplicaParts,
     AntiEntropyParts,
     ReconfigurationParts,
     LinearizableParts {
-  /** Wall clock when this process wired the node. */
+  /** The wall-clock time at which this process created the node. */
   readonly startedAtMicros: number;
   readonly peers: Peers;
   readonly replay: HintReplay;
@@ -55,12 +54,10 @@ export interface NodeParts
   readonly coordinator: Coordinator;
   readonly keyValue: KeyValueService;
   readonly scans: ScanDependencies;
-  /** The keys and callers that this node is busy with. */
   readonly hotSpots: HotSpots;
-  /** WatchService. */
   readonly watches: Service;
   readonly changeFeed: ChangeFeed;
-  /** Answers calls from other nodes from the moment the links to them start. */
+  /** The handlers for calls from other nodes. */
   readonly peerCalls: PeerCallHandlers;
   readonly reportIncident: (error: unknown) => string;
 }
@@ -76,13 +73,13 @@ export async function wireNode(
   const store = await openStore(foundation, config, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
   const replica = await wireReplica(foundation, store, config, overrides);
-  // Made after the links to the owners of keys.
+  // Created later, because it needs the peer links.
   let linearizable: LinearizableParts | undefined;
   const collectLinearizable = async (place: PlacedKey, isForgettable: boolean): Promise<void> =>
     await linearizable?.keyCollection.collect(place, isForgettable);
   const tombstones = wireTombstones(foundation, { ...replica, collectLinearizable }, config);
   const startedAtMicros = env.clock.wallMicros();
-  // Made after the links, which tell it of newer maps.
+  // Created after the peer links, which notify it of newer cluster maps.
   let changing: ReconfigurationParts | undefined;
   const peers = wirePeers(foundation, replica, config, {
     startedAtMicros,
@@ -181,7 +178,7 @@ export async function wireNode(
   };
 }
 
-/** Logs the error of a request that failed unexpectedly. Returns the id that the client is told. */
+/** Returns a function that logs an unexpected request error and returns an incident ID for the client. */
 function incidentsOf({ env, log }: Foundation): NodeParts['reportIncident'] {
   return (error) => {
     const incident = env.random.id53().toString(36);
