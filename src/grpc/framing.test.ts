@@ -9,7 +9,7 @@ test('the prefix holds the length, including spare bytes', () => {
   expect(spare.length).toBe(306);
 });
 
-test('messages come out whole and in order, however the stream is cut', () => {
+test('reassembles messages in order regardless of chunk boundaries', () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 12 }),
@@ -29,7 +29,7 @@ test('messages come out whole and in order, however the stream is cut', () => {
   );
 });
 
-test('a message above the limit is a fault before its bytes have come', () => {
+test('rejects an oversized message before its body arrives', () => {
   const reader = new MessageReader(10, () => {});
   expect(reader.read(frameMessage(new Uint8Array(10)))).toBeUndefined();
   const prefix = frameMessage(new Uint8Array(11)).subarray(0, 5);
@@ -37,7 +37,7 @@ test('a message above the limit is a fault before its bytes have come', () => {
   expect(reader.read(prefix.subarray(3))).toEqual({ kind: 'too-large', bytes: 11 });
 });
 
-test('a compressed message is a fault', () => {
+test('rejects a compressed message', () => {
   const reader = new MessageReader(10, () => {});
   expect(reader.read(Buffer.of(1, 0, 0, 0, 0))).toEqual({ kind: 'compressed' });
 });

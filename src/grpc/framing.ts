@@ -5,7 +5,6 @@
  * The CLI loads this module on every command, so it must not import anything that slows down startup.
  */
 
-/** The size of the prefix before each message. */
 export const prefixBytes = 5;
 
 /** Returns `message` with its prefix. The length includes `spareBytes` after the message, which the caller must fill. */
@@ -18,7 +17,7 @@ export function frameMessage(message: Uint8Array, spareBytes = 0): Buffer {
   return bytes;
 }
 
-/** Why received bytes are not an acceptable message. Users of this module never negotiate compression. */
+/** The reason that a message is invalid. Users of this module never negotiate compression. */
 export type MessageFault =
   | { readonly kind: 'too-large'; readonly bytes: number }
   | { readonly kind: 'compressed' };
@@ -30,21 +29,21 @@ export class MessageReader {
   /** The pieces of the incomplete message, and their total size. */
   #pieces: Buffer[] = [];
   #bytes = 0;
-  /** The length of that message with its prefix. `undefined`: the prefix is incomplete. */
+  /** The length of the incomplete message including its prefix, or `undefined` until the prefix is complete. */
   #needed: number | undefined;
 
-  /** `bytesMax`: for one message. `onMessage` is called for each message in order, with a view of the received bytes. */
+  /** `bytesMax` limits each message. `onMessage` is called for each message in order, with a view of the received bytes. */
   constructor(bytesMax: number, onMessage: (message: Buffer) => void) {
     this.#bytesMax = bytesMax;
     this.#onMessage = onMessage;
   }
 
-  /** Takes received bytes. After a fault nothing more may be read. */
+  /** Consumes received bytes. Must not be called again after it returns a fault. */
   read(chunk: Buffer): MessageFault | undefined {
     let rest = chunk;
     if (this.#bytes > 0) {
       if (this.#needed === undefined) {
-        // A split prefix is rare. The pieces are joined, and treated as if they had arrived together.
+        // A split prefix is rare, so join the pieces and treat them as one chunk.
         rest = Buffer.concat([...this.#pieces, chunk]);
         this.#pieces = [];
         this.#bytes = 0;

@@ -1,4 +1,4 @@
-/** Members come, leave and move while the others run: links, heartbeats and gossip of several nodes, in time that a test moves. */
+/** Tests the links, heartbeats and gossip of several nodes while members join, leave and move, in simulated time. */
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
@@ -36,9 +36,9 @@ const handlers: PeerCallHandlers = {
 
 interface TestNode {
   readonly peers: Peers;
-  /** Dialled since the test last emptied it: `gossip 7503`. */
+  /** The channels and ports dialed since the test last cleared the list, such as `gossip 7503`. */
   readonly dialled: string[];
-  /** Serves by the next map, which names these members. */
+  /** Switches to the next map, which lists these members. */
   adopt(members: readonly NodeId[], peerPorts?: Readonly<Record<string, number>>): void;
 }
 
@@ -46,7 +46,7 @@ class World {
   readonly env: FakeEnv = new FakeEnv();
   readonly #network = new MemoryNetwork({ env: this.env }, { latencyMs });
 
-  /** A node whose first map names these members. */
+  /** Starts a node whose first map lists these members. */
   async start(
     id: NodeId,
     members: readonly NodeId[],
@@ -103,13 +103,13 @@ class World {
       const present = { ...layout.map.present, members: configOf(id, ids, peerPorts).members };
       layout.adopt({ ...layout.map, number: layout.version + 1, present });
     };
-    // Adopted before the start, as by a node that finds a later map on its disk.
+    // Adopt maps before starting, like a node that finds a later map on disk.
     while (layout.version < (options.mapNumber ?? 1)) adopt(members);
     await peers.start(handlers);
     return { peers, dialled, adopt };
   }
 
-  /** How a call through the link ends. */
+  /** Sends a call on the link and returns its outcome. */
   call(link: PeerLink): CallOutcome | undefined {
     let outcome: CallOutcome | undefined;
     const value = { key: new Uint8Array(), requestId: new Uint8Array() };
@@ -149,7 +149,7 @@ function configOf(
 const responded = expect.objectContaining({ kind: 'reply' });
 const closed = { kind: 'not-sent', reason: 'closed' };
 
-test('a member that joins is reached, judged and answered, and the other links go on', async () => {
+test('a new member is connected, monitored and served without disturbing the other links', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
   const second = await world.start(n2, [n1, n2]);
@@ -175,7 +175,7 @@ test('a member that joins is reached, judged and answered, and the other links g
   expect(before.counters).toMatchObject({ connects: 1, disconnects: 0 });
 });
 
-test('a member that leaves is forgotten, and calls through a link to it are not sent', async () => {
+test('a member that leaves is forgotten, and calls to it are not sent', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2, n3]);
   const second = await world.start(n2, [n1, n2, n3]);
@@ -196,7 +196,7 @@ test('a member that leaves is forgotten, and calls through a link to it are not 
   expect(first.peers.isUp(n3)).toBe(false);
   expect(first.peers.storedMarkOf(n3)).toBe(0);
   expect(first.peers.gossip.state.get(n3, 'address')).toBeUndefined();
-  // It may call for a while, and is refused: so it learns that there is a newer map.
+  // The former member stays connected for a while. Its calls are rejected, which tells it that there is a newer map.
   expect(world.call(third.peers.link(n1))).toMatchObject({ reply: { $case: 'error' } });
   world.env.advance(30_000);
   expect(third.peers.link(n1).connected).toBe(false);
@@ -207,9 +207,9 @@ test('a member that leaves is forgotten, and calls through a link to it are not 
   expect(world.call(first.peers.link(n2))).toEqual(responded);
 });
 
-// It is refused after 3 ms, and hears of that after 6 ms.
+// The new node is rejected after 3 ms, and receives the rejection after 6 ms.
 test.each([3, 4, 5, 6, 7, 40, 900, 4_000])(
-  'a new node talks with a member that adopts the map %d ms after it was called, and does not wait for its next attempt',
+  'a new node connects without backoff to a member that adopts the map %d ms after being dialed',
   async (laterMs) => {
     const world = new World();
     const first = await world.start(n1, [n1, n2]);
@@ -229,7 +229,7 @@ test.each([3, 4, 5, 6, 7, 40, 900, 4_000])(
   },
 );
 
-test('a member with another address is reached there', async () => {
+test('a member that has moved is reached at its new address', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
   const former = await world.start(n2, [n1, n2]);
@@ -259,7 +259,7 @@ test('a member that announces its new address only by gossip, as release 0.2.0 d
   expect(world.call(first.peers.link(n2))).toEqual(responded);
 });
 
-test('who is listened to is chosen anew, and heartbeats follow', async () => {
+test('the monitored peers are reselected, and heartbeats follow the selection', async () => {
   const world = new World();
   const ids = Array.from({ length: 100 }, (_, i) => nodeId(`n${i + 1}`));
   const node = await world.start(n1, ids.slice(0, 60));
@@ -277,7 +277,7 @@ test('who is listened to is chosen anew, and heartbeats follow', async () => {
   expect(node.peers.liveness.view().map((each) => each.node)).toEqual([n2, n3, n4]);
 });
 
-test('nobody takes a live member for dead while members change where each listens to some only', async () => {
+test('no live member is declared failed during membership changes when each node monitors only a subset', async () => {
   const world = new World();
   const ids = Array.from({ length: 14 }, (_, i) => nodeId(`n${i + 1}`));
   const nodes = new Map<NodeId, TestNode>();
@@ -289,7 +289,7 @@ test('nobody takes a live member for dead while members change where each listen
     });
     nodes.set(id, node);
   };
-  /** Each node adopts the map a second after the one before. */
+  /** Each node adopts the map one second after the previous node. */
   const adopt = (by: readonly NodeId[], members: readonly NodeId[]): void => {
     for (const id of by) {
       nodes.get(id)?.adopt(members);
@@ -313,7 +313,7 @@ test('nobody takes a live member for dead while members change where each listen
   }
   world.env.advance(10_000);
   expect(states()).toEqual(new Set(['up']));
-  // A new node cannot talk with those that do not have the map yet, and a former one with nobody.
+  // A new node can't connect to nodes that lack the map, and a former member can't connect to any node.
   const throughout = ids.slice(3, 10);
   expect(failed.filter((each) => throughout.some((id) => each.startsWith(`${id}:`)))).toEqual([]);
 
@@ -324,7 +324,7 @@ test('nobody takes a live member for dead while members change where each listen
   for (const { peers } of nodes.values()) expect(peers.liveness.state(dead)).toBe('failed');
 });
 
-test('calls that wait until a node has the map of their callers do not fill its memory', async () => {
+test('limits the memory used by calls that wait for a newer map', async () => {
   const world = new World();
   const first = await world.start(n1, [n1, n2]);
   await world.start(n2, [n1, n2]);

@@ -3,7 +3,7 @@ import { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { silentLogger } from '../observe/log.ts';
 import { FormatAgreement } from './format-agreement.ts';
 
-/** Formats whose storing has begun, with what ends it. */
+/** The formats that are being saved, each with the function that completes the save. */
 let storing: Map<number, () => void>;
 let identity: {
   format: number;
@@ -14,7 +14,7 @@ let identity: {
 };
 let stored: (format: number) => void;
 let others: string[];
-/** Of `n2`. Nobody else is up. */
+/** The handshake of `n2`, the only other node that is up. */
 let handshake: Hello | undefined;
 let news: Map<string, string>;
 let agreement: FormatAgreement;
@@ -69,7 +69,7 @@ function handshakeOf(fields: Partial<Hello>): Hello {
   return Hello.fromPartial({ nodeId: 'n2', generation: 20, ...fields });
 }
 
-test('the others hear of a format once it is stored, and of no later one that is not', async () => {
+test('announces a format only after it is on disk', async () => {
   agreement.greeted(handshakeOf({ storageFormat: 2 }));
   agreement.greeted(handshakeOf({ storageFormat: 3 }));
   expect(news.get('n1')).toBe('1 10');
@@ -79,7 +79,7 @@ test('the others hear of a format once it is stored, and of no later one that is
   await expect.poll(() => news.get('n1')).toBe('3 10');
 });
 
-test('a format is written when the present process of every member has said that its store has it', () => {
+test('writes a format once the current process of every member has announced it', () => {
   handshake = handshakeOf({ newestStorageFormat: 2 });
   news.set('n2', '2 19');
   agreement.consider();
@@ -92,7 +92,7 @@ test('a format is written when the present process of every member has said that
   expect([identity.format, agreement.writable]).toEqual([2, 2]);
 });
 
-test('the others hear of a format that came with a cluster map, so that earlier ones may be written', async () => {
+test('announces a format that came with a cluster map, so that older formats may be written', async () => {
   handshake = handshakeOf({ newestStorageFormat: 7 });
   news.set('n2', '7 20');
   identity.format = 7;
@@ -102,7 +102,7 @@ test('the others hear of a format that came with a cluster map, so that earlier 
   await expect.poll(() => news.get('n1')).toBe('7 10 7');
 });
 
-test('a member that joins has a say, and one that has left has none', () => {
+test('waits for a new member but not for a former one', () => {
   handshake = handshakeOf({ newestStorageFormat: 2 });
   news.set('n2', '2 20');
   others = ['n2', 'n3'];
@@ -113,7 +113,7 @@ test('a member that joins has a say, and one that has left has none', () => {
   expect([identity.format, agreement.writable]).toEqual([2, 2]);
 });
 
-test('a store that began empty may write what another member may, also while a third is away', async () => {
+test('a new store may write any format that another member writes, even while a third member is down', async () => {
   others = ['n2', 'n3'];
   handshake = handshakeOf({ storageFormat: 3, newestStorageFormat: 3 });
   news.set('n2', '3 20 3');

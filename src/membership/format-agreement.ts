@@ -1,6 +1,4 @@
-/**
- * This node's part in the agreement on storage formats (core/membership/storage-format.ts): what it announces, learns and stores.
- */
+/** Runs this node's side of the storage format negotiation (core/membership/storage-format.ts). */
 
 import type { GossipState, MemberNews } from '../core/membership/gossip-state.ts';
 import {
@@ -20,7 +18,7 @@ import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { FormatOnDemand } from './format-on-demand.ts';
 
-/** The entry of gossip. */
+/** The key of the gossip entry. */
 const formatEntry = 'storage-format';
 
 export interface FormatAgreementDependencies {
@@ -45,7 +43,7 @@ export interface FormatAgreementDependencies {
     wantFormat(): void;
     onFormatWanted(listener: () => void): void;
   };
-  /** The formats that clients can need, oldest first. */
+  /** The formats that client requests may need, oldest first. */
   readonly onDemand: readonly FormatOnDemand[];
 }
 
@@ -75,11 +73,11 @@ export class FormatAgreement {
       this.consider();
       for (const format of onDemand) format.changed();
     };
-    // Other nodes may learn of a format only when it is on disk, because they rely on older releases rejecting this directory.
+    // Announce a format only once it's on disk, because peers rely on older releases rejecting this data directory.
     identity.onFormatStored((format) => {
       this.#stored = format;
       this.#tell();
-      // The format may have come with a cluster map.
+      // A new cluster map may have raised the format.
       consider();
     });
     this.#tell();
@@ -100,17 +98,17 @@ export class FormatAgreement {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
 
-  /** A peer has greeted, and may talk to this node. What it sends may already be in its store's format. */
+  /** Adopts the format of a peer whose handshake was accepted, because the peer may already send records in that format. */
   greeted(peer: Hello): void {
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
   }
 
-  /** Raises the format if what is known about the other members now allows that. */
+  /** Raises the format if the state of the other members allows it. */
   consider(): void {
     const { identity, layout } = this.#deps;
     const reads = this.#target();
-    // A store that began empty does not need to hear from everybody again, because a member may be unreachable.
+    // A new store trusts any member that already writes the format, because another member may be unreachable.
     const written = Math.max(...layout.others.map(({ id }) => writtenIn(this.#newsOf(id))));
     if (written > this.writable && written <= identity.format) this.#noteWritten(written);
     if (this.writable >= reads) return;
@@ -146,7 +144,7 @@ export class FormatAgreement {
     return this.#deps.layout.others.flatMap(({ id }) => {
       const reads = this.#readBy(id);
       if (reads === undefined) return [`${id} is not up`];
-      return reads >= format ? [] : [`${id} has an earlier release`];
+      return reads >= format ? [] : [`${id} runs an older release`];
     });
   }
 
@@ -160,11 +158,11 @@ export class FormatAgreement {
     return handshake && newestFormatOf(handshake);
   }
 
-  /** `undefined`: the member is not up. */
+  /** Returns `undefined` if the member is down. */
   #formatsOf(node: string): StorageFormats | undefined {
     const handshake = this.#deps.peers.processOf(node);
     if (handshake === undefined) return undefined;
-    // A greeting may mention a format that has yet to be stored. Gossip does not.
+    // A handshake may report a format that isn't on disk yet, but gossip never does.
     return { reads: newestFormatOf(handshake), holds: formatIn(this.#newsOf(node), handshake.generation) };
   }
 
@@ -173,7 +171,7 @@ export class FormatAgreement {
     identity.raiseFormat(format).catch(this.#onFailed);
     log.info(
       { format },
-      `the store takes storage format ${format}: there is no way back to releases that cannot read it`,
+      `upgrading the store to storage format ${format}: it cannot be downgraded to a release that does not support this format`,
     );
     peers.recheck();
   }
@@ -183,10 +181,10 @@ export class FormatAgreement {
   }
 
   readonly #onFailed = (error: unknown): void =>
-    this.#deps.log.error({ error }, 'the store could not note its storage format');
+    this.#deps.log.error({ error }, 'failed to save the storage format');
 
   #tell(): void {
-    // A release that does not mention formats reads the first one only.
+    // A missing entry means the first format, so there is nothing to announce.
     if (Math.max(this.#target(), this.#stored) <= firstFormat) return;
     this.#deps.gossip.state.set(
       formatEntry,

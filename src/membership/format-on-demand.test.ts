@@ -5,7 +5,7 @@ import { FormatOnDemand } from './format-on-demand.ts';
 const env = systemEnv();
 const soon = (): number => env.clock.monotonicMs() + 20;
 
-test('an update that was refused does not make the cluster take the format later', async () => {
+test('a rejected update does not make the cluster adopt the format later', async () => {
   let writable = 1;
   let away = ['n3 is not up'];
   const format = new FormatOnDemand({ env, format: 5, writable: () => writable });
@@ -15,7 +15,7 @@ test('an update that was refused does not make the cluster take the format later
   };
   format.follow({ consider, obstacles: () => away });
   await expect(format.open(soon())).rejects.toMatchObject({ failure: { kind: 'not-ready' } });
-  // The next client is not kept waiting for the same member, and waits for another one.
+  // The next request fails fast for the same member, but waits if a different member is down.
   const beforeMs = env.clock.monotonicMs();
   await expect(format.open(beforeMs + 10_000)).rejects.toMatchObject({ failure: { kind: 'not-ready' } });
   expect(env.clock.monotonicMs() - beforeMs).toBeLessThan(2_000);
@@ -26,7 +26,7 @@ test('an update that was refused does not make the cluster take the format later
   expect(format.isOpen).toBe(true);
 });
 
-test('an update that waits goes on when the last member is up, and the format of another member is wanted for good', async () => {
+test('a waiting update proceeds when the last member is up, and a format that another member has stays wanted', async () => {
   let writable = 1;
   const format = new FormatOnDemand({ env, format: 5, writable: () => writable });
   const opened = format.open(env.clock.monotonicMs() + 10_000);

@@ -1,6 +1,6 @@
 /**
- * A storage format that the cluster switches to when a client first needs it (core/membership/storage-format.ts). Until then it
- * can go back to earlier releases.
+ * A storage format that the cluster adopts only when a client first needs it (core/membership/storage-format.ts). Until then, the
+ * cluster can be downgraded.
  */
 
 import { OperationError } from '../core/coordinator/failure.ts';
@@ -9,19 +9,19 @@ import type { Env } from '../env/env.ts';
 export interface FormatOnDemandDependencies {
   readonly env: Env;
   readonly format: number;
-  /** The newest format that may be written now. */
+  /** Returns the newest format that may be written. */
   readonly writable: () => number;
 }
 
-/** What this node knows of the agreement. */
+/** This node's view of the format negotiation. */
 export interface FormatOutlook {
-  /** Checks whether the switch is possible by now. */
+  /** Checks whether the switch has become possible. */
   consider(): void;
-  /** For each member that prevents the switch, the reason: `n3 is not up`. */
+  /** Returns a reason for each member that prevents the switch, such as `n3 is not up`. */
   obstacles(): readonly string[];
 }
 
-/** The other members learn of it by gossip, and answer. */
+/** The time limit for the other members to learn of the switch through gossip and follow it. */
 const agreementMsMax = 5_000;
 
 export class FormatOnDemand {
@@ -29,7 +29,7 @@ export class FormatOnDemand {
   readonly #waiting = new Set<() => void>();
   #outlook: FormatOutlook | undefined;
   #isTaken = false;
-  /** The members that prevented the switch when a client was last refused. */
+  /** The obstacles at the time of the last rejected request. */
   #rejectedFor = '';
 
   constructor(dependencies: FormatOnDemandDependencies) {
@@ -40,14 +40,12 @@ export class FormatOnDemand {
     return this.#deps.format;
   }
 
-  /**
-   * Whether a client waits for the format, or another member has it. After a client was refused, the cluster can still go back.
-   */
+  /** True if a request is waiting for the format, or another member has it. A rejected request doesn't prevent a downgrade. */
   get isWanted(): boolean {
     return this.#isTaken || this.#waiting.size > 0;
   }
 
-  /** Whether records of the format may be written. */
+  /** True if records may be written in this format. */
   get isOpen(): boolean {
     return this.#deps.writable() >= this.#deps.format;
   }
@@ -57,7 +55,7 @@ export class FormatOnDemand {
     this.#outlook = outlook;
   }
 
-  /** The store of another member has the format. */
+  /** Records that another member's store has the format. */
   taken(): void {
     if (this.#isTaken) return;
     this.#isTaken = true;
@@ -71,10 +69,10 @@ export class FormatOnDemand {
     this.#waiting.clear();
   }
 
-  /** Resolves when records of the format may be written. Rejects with OperationError if that takes too long. */
+  /** Resolves when records may be written in this format. Rejects with OperationError on timeout. */
   async open(deadlineMs: number): Promise<void> {
     if (this.isOpen) return;
-    // Nobody waits for the same members again.
+    // Fail fast if the same members still prevent the switch.
     if (this.#rejectedFor !== '' && this.#obstacles() === this.#rejectedFor)
       throw rejectionFor(this.#rejectedFor);
     const { env } = this.#deps;
@@ -93,7 +91,7 @@ export class FormatOnDemand {
     });
     if (isOpened) return;
     this.#rejectedFor = this.#obstacles();
-    // The members are still agreeing.
+    // There are no obstacles, so the negotiation is still in progress.
     if (this.#rejectedFor === '') throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
     throw rejectionFor(this.#rejectedFor);
   }
@@ -105,7 +103,7 @@ export class FormatOnDemand {
 
 function rejectionFor(obstacles: string): OperationError {
   const problem =
-    `this needs a storage format that all members have to take first, once, and ${obstacles}. ` +
-    'Try again when every member is up and has this release';
+    `this request needs a one-time storage format upgrade on all members, but ${obstacles}. ` +
+    'Try again when every member is up and runs this release';
   return new OperationError({ kind: 'not-ready', problem });
 }

@@ -12,7 +12,7 @@ function joining(...judges: NodeId[]): { readonly env: FakeEnv; readonly joining
   return { env, joining: new Joining({ env, log, judges: new Set(judges), assessment: 'judge' }) };
 }
 
-test('a node joins when its peers have answered, or after the time that it waits', () => {
+test('a node joins when its peers have responded or the timeout expires', () => {
   const { joining: responded } = joining();
   responded.begin([n2, n3], 1_000);
   responded.answered(n2);
@@ -27,7 +27,7 @@ test('a node joins when its peers have answered, or after the time that it waits
   expect(unanswered.hasJoined).toBe(true);
 });
 
-test('a peer that leaves the cluster is not awaited', () => {
+test('stops waiting for a peer that leaves the cluster', () => {
   const { joining: node } = joining();
   node.begin([n2, n3], 1_000);
   node.answered(n2);
@@ -35,7 +35,7 @@ test('a peer that leaves the cluster is not awaited', () => {
   expect(node.hasJoined).toBe(true);
 });
 
-test('when a judge leaves the cluster, the others have to accept the store in its place', () => {
+test('when a required approver leaves the cluster, the other members must approve the store instead', () => {
   const { env, joining: node } = joining(n2);
   node.begin([n2, n3], 1_000);
   env.advance(60_000);

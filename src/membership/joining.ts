@@ -1,4 +1,4 @@
-/** Decides when a starting node has joined: its peers have answered its first greeting, or its judges have accepted its store. */
+/** Tracks when a starting node has joined: once its peers have responded or, if required, have approved its store. */
 
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -7,19 +7,19 @@ import type { Logger } from '../observe/log.ts';
 export interface JoiningDependencies {
   readonly env: Env;
   readonly log: Logger;
-  /** Nodes that have to accept this node's store before it does anything, however long that takes. Usually there are none. */
+  /** The nodes that must approve this node's store before it serves anything. There is no timeout. Usually empty. */
   readonly judges: ReadonlySet<NodeId>;
-  /** What the judges have to find out, as the end of a sentence that begins "this node serves nobody until n1, n2". */
+  /** The condition for approval, as the end of the sentence "this node will not serve requests until n1, n2 ...". */
   readonly assessment: string;
 }
 
-/** How often a node logs that it is waiting for its judges. */
+/** How often a node logs that it is waiting for approval. */
 const judgesToldMs = 60_000;
 
 export class Joining {
   readonly #deps: JoiningDependencies;
   readonly #joined = Promise.withResolvers<void>();
-  /** Peers that have not yet answered for the first time. Empty: the node has joined. */
+  /** The peers that haven't responded yet. Empty once the node has joined. */
   readonly #awaited = new Set<string>();
   #timer: Timer | undefined;
   #stopped = false;
@@ -28,7 +28,7 @@ export class Joining {
     this.#deps = dependencies;
   }
 
-  /** Waits for the judges. Without judges it waits for these peers, but no longer than `waitMs`. */
+  /** Starts waiting for `judges`. If there are none, waits up to `waitMs` for `peers`. */
   begin(peers: Iterable<string>, waitMs: number): void {
     const { env, log, judges, assessment } = this.#deps;
     for (const node of judges.size > 0 ? judges : peers) this.#awaited.add(node);
@@ -36,7 +36,7 @@ export class Joining {
       const tell = (): void =>
         log.warn(
           { waitingFor: [...this.#awaited] },
-          `this node serves nobody until ${[...this.#awaited].join(', ')} ${assessment}`,
+          `this node will not serve requests until ${[...this.#awaited].join(', ')} ${assessment}`,
         );
       tell();
       this.#timer = env.timers.every(judgesToldMs, tell);
@@ -44,27 +44,26 @@ export class Joining {
     if (this.#awaited.size === 0) this.#join();
   }
 
-  /** Resolves when the node has joined, or stops. */
+  /** Resolves when the node has joined or stopped. */
   get joined(): Promise<void> {
     return this.#joined.promise;
   }
 
-  /** Whether the node has joined. */
   get hasJoined(): boolean {
     return !this.#stopped && this.#timer !== undefined && this.#awaited.size === 0;
   }
 
-  /** Whether judges have to accept this node's store, or had to. */
+  /** True if this node's store needs or needed approval. */
   get isChecked(): boolean {
     return this.#deps.judges.size > 0;
   }
 
-  /** The peer has answered the first greeting. If there are judges, it has accepted this node's store. */
+  /** Records a peer's first response, which must be an acceptance if the store needs approval. */
   answered(node: NodeId): void {
     if (this.#awaited.delete(node) && this.#awaited.size === 0) this.#join();
   }
 
-  /** The node is no longer a member. All members that have not accepted this node's store yet take the place of a judge. */
+  /** Stops waiting for a former member. If its approval was required, the members in `notAccepted` must approve instead. */
   left(node: NodeId, notAccepted: readonly NodeId[]): void {
     if (!this.#awaited.has(node)) return;
     if (this.isChecked) for (const other of notAccepted) this.#awaited.add(other);

@@ -1,4 +1,4 @@
-/** Builds the handshake with which this node introduces itself to its peers. */
+/** Builds the handshake that identifies this node to its peers. */
 
 import { softwareVersion } from '../config/software-version.ts';
 import { encodeAddress } from '../core/cluster-map/member-address.ts';

@@ -29,27 +29,25 @@ export interface PeerLocatorDependencies {
   readonly network: Network;
   readonly log: Logger;
   readonly layout: ClusterLayout;
-  /** This node's handshake. */
   readonly hello: () => Hello;
   /** Called for a node that responds at a known address, but is not a member. It may have a newer cluster map. */
   readonly onMismatch: (hello: Hello) => void;
-  /** The replica id of the last store that this node has seen of a member. */
+  /** Returns the replica ID of the member's last known store. */
   readonly lastStoreOf: (node: string) => number | undefined;
   /** Keeps the addresses of moved members across restarts. */
   readonly identity: Pick<IdentityStore, 'peerAddresses' | 'savePeerAddresses'>;
 }
 
-/** What this node knows about its peers now. */
 export interface PeerView {
-  /** The process at the member's current address. `undefined`: the member is not up. */
+  /** Returns the handshake of the process at the member's current address, or `undefined` if the member is down. */
   processOf(node: string): Hello | undefined;
-  /** The address that the member has published by gossip. */
+  /** Returns the address that the member has published through gossip. */
   gossipedAddressOf(node: string): string | undefined;
 }
 
 type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
 
-/** The pause between two probes of one address. */
+/** The delay between two probes of one address. */
 const retryMs = 1_000;
 /** A rejected process reconnects more often than this, so the alarm lasts as long as the process runs. */
 const duplicateAlarmMs = 10_000;
@@ -62,7 +60,7 @@ export class PeerLocator {
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
   /** The last address that each member has announced, if it differed from the one in use. */
   readonly #announced = new Map<string, MemberAddress>();
-  /** By endpoint, the function that cancels the probe or the pause after it. */
+  /** For each endpoint, the function that cancels its probe or the delay after it. */
   readonly #probes = new Map<string, () => void>();
   readonly #duplicates = new Map<string, { readonly hello: Hello; readonly atMs: number }>();
   #saved: string;
@@ -92,7 +90,7 @@ export class PeerLocator {
     for (const cancel of this.#probes.values()) cancel();
   }
 
-  /** The cluster map or an address has changed. */
+  /** Must be called when the cluster map or an address changes. */
   membersChanged(): void {
     if (!this.#isRunning) return;
     const { layout, identity, log } = this.#deps;
@@ -104,21 +102,21 @@ export class PeerLocator {
     if (text !== this.#saved)
       identity
         .savePeerAddresses(text)
-        .catch((error) => log.debug({ error }, 'could not save the addresses of peers'));
+        .catch((error) => log.debug({ error }, 'failed to save peer addresses'));
     this.#saved = text;
     this.#searchAll();
   }
 
   /**
-   * Notes the address in a member's handshake. Returns the reason to reject the handshake, or `undefined` to accept it. `own` is
-   * this node's handshake on the same channel.
+   * Records the address in a member's handshake, and returns the reason to reject it, if any. `own` is this node's handshake on
+   * that channel.
    */
   admit(hello: Hello, own: Hello): string | undefined {
     const { nodeId: node } = hello;
     if (this.#isOfOtherCluster(hello, own)) {
       return (
-        `"${node}" has an unknown data store and other member addresses than "${own.nodeId}", so it may belong to another cluster ` +
-        'with the same id. If it belongs to this cluster, configure the same members on both nodes'
+        `"${node}" has an unknown data store and different member addresses than "${own.nodeId}", so it may belong to another cluster ` +
+        'with the same ID. If it belongs to this cluster, configure the same members on both nodes'
       );
     }
     const address = decodeAddress(hello.address);
@@ -131,14 +129,14 @@ export class PeerLocator {
     return duplicate;
   }
 
-  /** Whether a process has claimed the member's id from another address than the one in use. */
+  /** Returns true if a process has claimed the member's ID from an address other than the current one. */
   isClaimedElsewhere(node: string): boolean {
     const { layout } = this.#deps;
     const address = this.#announced.get(node);
     return address !== undefined && layout.isMember(node) && !isSameAddress(address, layout.member(node));
   }
 
-  /** One sentence for each node id that two running processes claim. */
+  /** One message for each node ID that two running processes claim. */
   get alarms(): readonly string[] {
     const sinceMs = this.#deps.env.clock.monotonicMs() - duplicateAlarmMs;
     return [...this.#duplicates.values()].flatMap(({ hello, atMs }) =>
@@ -146,7 +144,7 @@ export class PeerLocator {
     );
   }
 
-  /** Probes the other addresses at which the member may be. Call it whenever the member's state or a source has changed. */
+  /** Probes the member's other candidate addresses. Must be called when the member's state or a source of addresses changes. */
   search(node: string): void {
     const { layout } = this.#deps;
     if (!this.#isRunning || !layout.isMember(node) || node === layout.self.id) return;
@@ -196,7 +194,7 @@ export class PeerLocator {
     this.#probes.set(name, cancel);
   }
 
-  /** A node has responded at the endpoint. It need not be the one that this node was looking for. */
+  /** Handles a response from an endpoint, which may come from a different node than expected. */
   #found(hello: Hello, endpoint: Endpoint): void {
     const { layout, log, onMismatch } = this.#deps;
     const { nodeId: node } = hello;
@@ -230,8 +228,8 @@ export class PeerLocator {
   }
 
   /**
-   * Two clusters may have the same id and node names, and differ only in their addresses. So a node whose first cluster map has
-   * other addresses must have the store that this node knows, a copy of it, or an empty one.
+   * Two clusters may share their ID and node names, and differ only in their addresses. So a node whose first cluster map has
+   * different addresses must have the store that this node knows, a copy of it, or an empty one.
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;
@@ -240,7 +238,7 @@ export class PeerLocator {
     return known !== undefined && known !== hello.replicaId && known !== hello.formerReplicaId;
   }
 
-  /** Describes the conflict if another process with the same node id is up at another address. */
+  /** Describes the conflict if another process with the same node ID is up at another address. */
   #duplicateText(hello: Hello): string | undefined {
     const { nodeId: node } = hello;
     const process = this.#view.processOf(node);
@@ -249,7 +247,7 @@ export class PeerLocator {
     const current = this.#deps.layout.member(node);
     if (isSameEndpoint(address, current)) return undefined;
     return (
-      `two processes run with the node id ${node}: the one at ${textOf(address)} is rejected while the one at ${textOf(current)} ` +
+      `two processes are running with node ID ${node}: the one at ${textOf(address)} is rejected while the one at ${textOf(current)} ` +
       'is up. Stop one of them'
     );
   }

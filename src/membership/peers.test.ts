@@ -1,4 +1,4 @@
-/** Whole nodes without their doors, over a network in memory whose links can be cut one by one, in time that a test moves. */
+/** Tests whole nodes without their client ports, in simulated time, on an in-memory network whose links can be cut individually. */
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
@@ -12,7 +12,7 @@ import { openMemoryEngine } from '../storage/engines/memory.ts';
 
 const peerPort = 7500;
 
-/** What one node dials with: remembers whom, and can be made deaf to some. */
+/** One node's network. Records the dialed addresses, and can drop the responses of selected peers. */
 class OwnNetwork implements Network {
   readonly listen: Network['listen'];
   readonly dialled: { readonly port: number; readonly channel: PeerChannel }[] = [];
@@ -24,7 +24,7 @@ class OwnNetwork implements Network {
     this.listen = (address, accept) => network.listen(address, accept);
   }
 
-  /** From now on nothing that the node at `port` answers is heard, and nothing says so. */
+  /** Silently drops all further responses from the node at `port`. */
   deafTo(port: number): void {
     this.#deafTo.add(port);
   }
@@ -73,18 +73,18 @@ async function startNode(
   }).finally(() => {
     isWired = true;
   });
-  // What is stored at the start is written at the end of a tick, which here comes only when it is told to.
+  // Startup writes are flushed at the end of a tick, which the test must trigger explicitly.
   while (!isWired) {
     env.settle();
     await new Promise((resolve) => setImmediate(resolve));
   }
   const parts = await wired;
-  // Nothing in it is real: what is left of it goes with the test.
+  // The node holds no real resources, so it needs no cleanup.
   await parts.peers.start(parts.peerCalls);
   return { parts, network };
 }
 
-test('a node that one cannot hear and another can stays suspect for a while, and is failed then', async () => {
+test('a peer that only another node can reach stays suspect for a while and then fails', async () => {
   const env = new FakeEnv();
   const shared = new MemoryNetwork({ env }, { latencyMs: 1 });
   const nodes: TestNode[] = [];
@@ -106,14 +106,14 @@ test('a node that one cannot hear and another can stays suspect for a while, and
   env.advance(5_000);
   expect(first.parts.peers.liveness.state(n3)).toBe('failed');
   expect(seen.map((change) => change.replace(/:.*/, ''))).toEqual(['n3 suspect', 'n3 failed']);
-  expect(seen[1]).toMatch(/n2 reaches it, but this node has not for too long$/);
+  expect(seen[1]).toMatch(/n2 reaches it, but this node has been unable to for too long$/);
   expect(env.clock.monotonicMs() - sinceMs).toBeLessThanOrEqual(10_000);
-  // Whoever hears it himself does not mind what the other says.
+  // A node that monitors the peer directly ignores the other node's verdict.
   expect(second.parts.peers.liveness.state(n3)).toBe('up');
   expect(second.parts.peers.isUp(n3)).toBe(true);
 });
 
-test('one of 100 nodes listens to 32, and can talk to all', async () => {
+test('a node in a cluster of 100 monitors 32 peers and connects to all of them', async () => {
   const env = new FakeEnv();
   const shared = new MemoryNetwork({ env }, { latencyMs: 1 });
   const { network } = await startNode(env, shared, 1, 100);

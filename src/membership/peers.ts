@@ -1,6 +1,6 @@
 /**
- * This node's connections to all others: a data link and a heartbeat to each, in both directions, and who is up because of them.
- * They follow the layout when members join, leave or move. Part of the composition root, beside node.ts.
+ * Manages this node's links and heartbeats to and from its peers, and derives liveness from them. The connections are updated when
+ * members join, leave or move. Part of the composition root, like node.ts.
  */
 
 import type { Config, MemberConfig } from '../config/config.ts';
@@ -26,36 +26,28 @@ export interface PeersDependencies
   extends JoiningDependencies,
     PeerLocatorDependencies,
     Omit<HeartbeatsDependencies, 'detector' | 'admit'> {
-  /** A digest of the configuration in greetings. */
+  /** Returns the digest of the configuration that handshakes carry. */
   readonly layoutDigest: () => string;
   /** See `PeerServerDependencies`. */
   readonly arrivedMs: () => number;
   /** Called for a peer whose cluster map is newer than this node's. */
   readonly onNewerMap: (node: NodeId) => void;
-  /** A node that is not a member yet waits to be added. */
+  /** Called with the stream of a node that is waiting to be added to the cluster. */
   readonly onJoining: (stream: FrameStream) => void;
-  /** What this node publishes about itself by gossip while it runs. */
   readonly facts: NonNullable<NodeGossipDependencies['facts']>;
 }
 
-/** The room for everything around the largest record in its frame. */
+/** The frame space that is reserved for overhead around the largest record. */
 const envelopeBytes = 64 * 1024;
-/** The maximum size of one peer's background calls under way. Nobody waits for them. */
+/** The maximum total size of one peer's background calls in flight. No client waits for them. */
 const backgroundBytesMax = 16 * 1024 * 1024;
-/** A suspect peer is asked only if nobody better is left, as if it were this much further away. */
+/** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
-/**
- * How many heartbeat intervals a starting node waits for its peers. That is long for a greeting, and short for the start of a
- * cluster.
- */
+/** How many heartbeat intervals a starting node waits for its peers. It's ample for a handshake, but barely delays startup. */
 const joinIntervals = 2;
-/**
- * A former member may call for this long. Its calls are refused because they were placed by an older map, which makes it look for
- * the newer one.
- */
+/** How long a former member stays connected. Its calls are rejected for using an old map, which prompts it to fetch the new one. */
 const farewellMs = 10_000;
 
-/** The links to one peer. */
 interface Links {
   readonly member: MemberConfig;
   readonly data: PeerLink;
@@ -68,7 +60,7 @@ export class Peers {
   readonly #deps: PeersDependencies;
   readonly #config: Config;
   readonly #links = new Map<NodeId, Links>();
-  /** Used in the place of links to nodes that are not members. */
+  /** The link that is returned for nonmembers. */
   readonly #closedLink: PeerLink;
   readonly #detector: AccrualLiveness;
   readonly #livenessLog: LivenessLog;
@@ -76,7 +68,7 @@ export class Peers {
   readonly #joining: Joining;
   readonly #locator: PeerLocator;
   readonly #admit: Admit = (hello, own) => this.#locator.admit(hello, own);
-  /** Answer the calls of others, one server for each kind of link. None before the start. */
+  /** One server for each kind of link. Empty until `start` is called. */
   #servers: readonly PeerServer[] = [];
   #listener: Listener | undefined;
   readonly #onViewChange = new Set<() => void>();
@@ -87,7 +79,7 @@ export class Peers {
     this.#deps = dependencies;
     this.#config = config;
     const { env, layout, log } = dependencies;
-    // This comes first, because it restores the addresses that the other parts dial.
+    // Create the locator first, because it restores the addresses that the other components dial.
     this.#locator = new PeerLocator(
       dependencies,
       {
@@ -103,9 +95,9 @@ export class Peers {
         ...dependencies,
         admit: this.#admit,
         stateOf: (node) => this.#detector.state(node),
-        // The other channels log this as an error, with what differs.
+        // The other channels log the rejection as an error, with the details.
         onRejected: (node, reason) =>
-          log.debug({ peer: node }, `${node} and this node do not gossip: ${reason}`),
+          log.debug({ peer: node }, `gossip handshake with ${node} was rejected: ${reason}`),
       },
       config.gossip,
     );
@@ -153,14 +145,12 @@ export class Peers {
     layout.onRelocation(() => this.#membersChanged());
     layout.onChange((map, before) => {
       this.#membersChanged();
-      // Peers that refused the former greeting may accept the new one.
+      // Peers that rejected the previous handshake may accept the new one.
       if (map.origin !== before.origin) for (const { id } of layout.others) this.#isThere(id);
     });
   }
 
-  /**
-   * Listens, and begins to connect to the others, whose calls the handlers answer. Throws NetworkError if the address is in use.
-   */
+  /** Starts serving calls with `handlers`, and connects to the peers. Throws NetworkError if the address is in use. */
   async start(handlers: PeerCallHandlers): Promise<void> {
     const { queueBytesMax } = this.#config.peers;
     const server = this.#serverOf(handlers, queueBytesMax);
@@ -186,21 +176,20 @@ export class Peers {
   }
 
   /**
-   * Resolves when every peer has answered the first greeting, has refused it or could not be reached, but after two heartbeat
-   * intervals at the latest. By then any reachable peer has noticed if this store was put back to an earlier state, so nothing
-   * that makes dots may begin before. A store that holds the data of another one waits until all judges have accepted it, as long
-   * as that takes. Then `judged` is true.
+   * Resolves when every peer has accepted or rejected the first handshake or proved unreachable, or after two heartbeat intervals
+   * at the latest. By then, any reachable peer has detected whether this store was rolled back, so no dots may be assigned earlier.
+   * A store with data from another replica ID instead waits indefinitely for all `judges` to approve it, which makes `checked`
+   * true.
    */
   get joined(): Promise<void> {
     return this.#joining.joined;
   }
 
-  /** Whether `joined` has resolved. */
   get hasJoined(): boolean {
     return this.#joining.hasJoined;
   }
 
-  /** Whether this node may answer calls at all: if its store has judges, all of them have accepted it. */
+  /** True if this node may serve calls, because its store needs no approval or has been approved. */
   get checked(): boolean {
     return !this.#joining.isChecked || this.hasJoined;
   }
@@ -219,7 +208,7 @@ export class Peers {
     await this.#listener?.close();
   }
 
-  /** This node's greeting has changed. Closes the connections to peers that must not talk to it any more. */
+  /** Disconnects the peers that have become incompatible after a change to this node's handshake. */
   recheck(): void {
     for (const { data, background } of this.#links.values()) {
       data.recheck();
@@ -229,53 +218,50 @@ export class Peers {
   }
 
   /**
-   * The link to another member. Ask again after each map, because the link to a node that leaves or gets another address is
-   * closed. Every call through a closed link ends as `not-sent`. For a node that is not a member this returns such a link.
+   * Returns the link to a member. Don't cache it across maps, because it's closed when the member leaves or moves. Calls on a
+   * closed link end as `not-sent`. Returns a closed link for a nonmember.
    */
   link(node: NodeId): PeerLink {
     return this.#links.get(node)?.data ?? this.#closedLink;
   }
 
-  /** The link for calls that no client waits for: hints, comparisons and their repairs. Otherwise like `link`. */
+  /** Like `link`, but for calls that no client waits for, such as hinted handoff and anti-entropy. */
   background(node: NodeId): PeerLink {
     return this.#links.get(node)?.background ?? this.#closedLink;
   }
 
-  /** A new stream on which the cluster map can be asked for. A node that is not a member needs an `address`. */
+  /** Opens a stream for requesting the cluster map. `address` is required for a nonmember. */
   joiningStream(node: NodeId, address: MemberAddress = this.#deps.layout.member(node)): FrameStream {
     return this.#deps.network.dial({ host: address.host, port: address.peerPort, node }, 'joining');
   }
 
-  /** Problems with the addresses of peers that need an operator, one sentence each. */
+  /** Messages about peer address conflicts that need an operator's attention. */
   get alarms(): readonly string[] {
     return this.#locator.alarms;
   }
 
-  /** What became of the probes that helpers were asked for, since the start. */
+  /** The cumulative results of the indirect probes that this node has requested. */
   get probes(): ProbeCounts {
     return this.#detector.probes;
   }
 
-  /** How badly this node itself hears: 0 (well) to 7. The higher, the more patient it is with others. */
+  /** The local health score, from 0 (healthy) to 7. Higher values lengthen this node's failure detection timeouts. */
   get healthScore(): number {
     return this.#detector.healthScore;
   }
 
-  /**
-   * Calls back whenever a peer's state has changed, or whether anything can be sent to it. Ends when the returned function is
-   * called.
-   */
+  /** Registers a listener for changes to any peer's liveness or connectivity. Returns a function that removes the listener. */
   onViewChange(listener: () => void): () => void {
     this.#onViewChange.add(listener);
     return () => this.#onViewChange.delete(listener);
   }
 
-  /** The incarnation that this node announced when it last refuted a suspicion. 0: it never did. */
+  /** The incarnation with which this node last refuted a suspicion, or 0 if it never has. */
   get incarnation(): number {
     return this.#detector.incarnation;
   }
 
-  /** Whether the node is up and connected, so that what is sent now can arrive. Always true for this node. */
+  /** Returns true if the node is up and connected. Always true for this node. */
   isUp(node: NodeId): boolean {
     if (node === this.#config.node) return true;
     return this.#detector.isUp(node) && this.link(node).connected;
@@ -286,7 +272,7 @@ export class Peers {
     return this.isUp(node as NodeId) ? this.link(node as NodeId).peer : undefined;
   }
 
-  /** `undefined`: the node has never answered a heartbeat, or is not sent any. */
+  /** Returns `undefined` if the node has never responded to a heartbeat or is unmonitored. */
   heartbeatAgoMs(node: NodeId): number | undefined {
     return this.#detector.heartbeatAgoMs(node);
   }
@@ -301,12 +287,12 @@ export class Peers {
     return node === this.#config.node ? undefined : this.link(node).latencyMsP95;
   }
 
-  /** The newest mark that the node has said its store holds on stable storage; 0: not known. */
+  /** Returns the newest durable watermark that the node has reported, or 0 if unknown. */
   storedMarkOf(node: NodeId): number {
     return this.#heartbeats.storedMarkOf(node);
   }
 
-  /** Peer calls under way, in and out. */
+  /** The number of incoming and outgoing calls in flight. */
   get callsInFlight(): number {
     let calls = 0;
     for (const server of this.#servers) calls += server.callsInFlight;
@@ -316,21 +302,21 @@ export class Peers {
     return calls;
   }
 
-  /** Calls of other nodes on the data channel since the start. Nearly all of them are made for clients. */
+  /** The total number of calls received on the data channel. Nearly all of them are on behalf of clients. */
   get clientCallsServed(): number {
     return this.#servers[0]?.counters.calls ?? 0;
   }
 
-  /** Why this node does not answer calls yet, or not those that need a node which has joined. */
+  /** Returns the reason that this node can't serve a call yet, or `undefined` if it can. */
   #notServing(needsJoined: boolean): string | undefined {
-    if (!this.checked) return 'the data of this node are yet to be judged';
+    if (!this.checked) return 'the node is waiting for its peers to approve its data';
     return needsJoined && !this.hasJoined ? 'the node is starting' : undefined;
   }
 
-  /** The peer's liveness or its data link has changed. */
+  /** Handles a change to the peer's liveness or data link. */
   #stateChanged(node: string): void {
     this.#locator.search(node);
-    // A second process with this node id may have connected while the first one was not up.
+    // A second process with this node ID may have connected while the first one was down.
     if (this.#locator.isClaimedElsewhere(node)) for (const server of this.#servers) server.recheck();
     this.#viewChanged();
   }
@@ -339,10 +325,7 @@ export class Peers {
     for (const listener of [...this.#onViewChange]) listener();
   }
 
-  /**
-   * One channel has reached the peer, or the peer has reached this node. So the other channels now connect without their long
-   * pauses.
-   */
+  /** Resets the backoff of all channels to a peer, after a connection in either direction has shown that it's reachable. */
   #isThere(node: NodeId): void {
     const links = this.#links.get(node);
     links?.data.redial();
@@ -350,7 +333,7 @@ export class Peers {
     this.#heartbeats.redial(node);
   }
 
-  /** The layout has another map, or a member has moved. Members that stay where they are notice nothing. */
+  /** Handles a new cluster map or a member's new address. Connections to unchanged members are unaffected. */
   #membersChanged(): void {
     if (this.#state === 'stopped') return;
     const { env, layout } = this.#deps;
@@ -361,7 +344,7 @@ export class Peers {
     for (const { member, data, background } of [...this.#links.values()]) {
       if (isWhereItWas(member, layout)) continue;
       if (!layout.isMember(member.id)) gone.push(member.id);
-      // This comes first, because a link reports when it closes, and this is no news about the peer.
+      // Remove the link first, so that closing it isn't reported as a peer failure.
       this.#links.delete(member.id);
       data.close();
       background.close();
@@ -369,7 +352,7 @@ export class Peers {
     for (const member of layout.others) if (!this.#links.has(member.id)) this.#connect(member);
     if (gone.length > 0) this.#forget(gone);
     this.#locator.membersChanged();
-    // Called at the end of the tick, because its listeners ask parts of the node that learn of the map after this one.
+    // Defer the notification, because listeners query components that receive the new map after this one.
     env.timers.endOfTick(() => this.#viewChanged());
   }
 
@@ -395,7 +378,7 @@ export class Peers {
         handlers,
         notServing: (call) => this.#notServing(call.needsJoined),
         storageFailure: (error) => (error instanceof EngineError ? error.code : undefined),
-        onUnexpected: (error) => log.error({ error }, 'a call of a peer failed unexpectedly'),
+        onUnexpected: (error) => log.error({ error }, 'a peer call failed unexpectedly'),
         hello,
         isMember: (id) => layout.isMember(id),
         admit: this.#admit,
@@ -406,9 +389,9 @@ export class Peers {
         responding: (node) => this.#heartbeats.peer(node),
         onHandshake: (node) => this.#isThere(node as NodeId),
         onRejected: ({ node, reason }) =>
-          log.error({ peer: node }, `refused ${node || 'a caller'}: ${reason}`),
+          log.error({ peer: node }, `rejected ${node || 'a caller'}: ${reason}`),
         onMalformed: ({ node, message }) =>
-          log.error({ peer: node }, `cut off ${node ?? 'a caller'}: ${message}`),
+          log.error({ peer: node }, `disconnected ${node ?? 'a caller'}: ${message}`),
       } satisfies Required<PeerServerDependencies>,
       { bytesInFlightMax, replyBytesMax: this.#config.peers.frameBytesMax - envelopeBytes },
     );
@@ -422,7 +405,7 @@ export class Peers {
     const { env, network, hello, layout, log } = this.#deps;
     const { peers } = this.#config;
     const onRejected = (reason: string): void => {
-      log.error({ peer }, `${peer} and this node do not talk: ${reason}`);
+      log.error({ peer }, `handshake with ${peer} was rejected: ${reason}`);
     };
     const dependencies: Required<PeerLinkDependencies> = {
       network,

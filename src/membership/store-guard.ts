@@ -26,8 +26,7 @@ export function guardStore(
   deps: StoreGuardDependencies,
 ): Pick<HeartbeatsDependencies, 'outdated' | 'onSetBack' | 'onOutdated'> {
   const { log, layout, identity, exchangeLog, learnFrom, onValidStore } = deps;
-  const onFailed = (error: unknown): void =>
-    log.error({ error }, 'the store could not note why it must not go on');
+  const onFailed = (error: unknown): void => log.error({ error }, 'failed to record why the store must stop');
   const ownStore = (): StoreIds => ({
     replicaId: identity.replicaId,
     formerReplicaId: identity.former?.replicaId ?? 0,
@@ -38,7 +37,7 @@ export function guardStore(
     if (exclusion === undefined) return;
     const message =
       exclusion === 'lost'
-        ? `${id} was declared lost, and its data must not come back: start it with an empty data directory`
+        ? `${id} was declared lost, so its data must not be reused: start it with an empty data directory`
         : `${id} was removed from ${map.clusterId} while it was unreachable. If it was declared lost, the cluster does not have the ` +
           'writes that only this node received. To add the node again, start it with an empty data directory and --join';
     identity.suspend(new EngineError('left-behind', message)).catch(onFailed);
@@ -46,13 +45,13 @@ export function guardStore(
   return {
     outdated: (peer) => {
       if (isLost(layout.map, peer))
-        return `the data of ${peer.nodeId} are those of a node that the cluster has removed or given up: others have taken its place`;
+        return `the data of ${peer.nodeId} belongs to a node that the cluster has removed or declared lost: other nodes have taken its place`;
       const reason = exchangeLog.greeted(nodeId(peer.nodeId), peer);
       if (reason === undefined) onValidStore(peer);
       return reason;
     },
     onSetBack: (reason) => {
-      const message = `${reason}. Start the node again: it takes a new replica id and goes on with what it has`;
+      const message = `${reason}. Restart the node: it will take a new replica ID and keep its current data`;
       identity.retire(new EngineError('set-back', message)).catch(onFailed);
     },
     onOutdated: (reason, peer) => {
@@ -60,7 +59,7 @@ export function guardStore(
       if (isLost(layout.map, peer)) return;
       const decide = (): void => {
         if (!mustDiscard(layout.map, ownStore(), peer.mapNumber)) return;
-        const message = `${reason}. Start the node again: it sets its data directory aside, comes back empty and is rebuilt from its peers`;
+        const message = `${reason}. Restart the node: it will quarantine its data directory, start empty and rebuild from its peers`;
         identity.outdate(new EngineError('outdated', message)).catch(onFailed);
       };
       // If the map can't be fetched, the peer's next rejection leads to another attempt.

@@ -1,38 +1,30 @@
 /**
- * Finds data stores of peers that were put back to an earlier state below their file system, by a snapshot of a volume or of a
- * whole machine. Such a store cannot know this itself. Its peers do, because they have heard a later mark of the store than the one
- * it opened with.
+ * Detects peer stores that were rolled back below the file system, for example by restoring a volume or machine snapshot. Such a
+ * store can't detect this itself. Its peers can, because they have seen a later watermark than the one that it opened with.
  *
- * A healthy store is never accused, because a node announces a mark only after the mark is on stable storage. Two cases stay hidden:
- * no peer that runs now has heard of the store, or the store lost only what came after its last mark (1.5 s).
+ * There are no false positives, because a node announces a watermark only once it's on stable storage. A rollback goes undetected
+ * if no running peer has seen the store, or if the store lost only the writes after its last watermark (1.5 s).
  */
 
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
-/** What was heard of one store. */
 interface Heard {
-  /** The greatest mark that any process with this store has sent. */
+  /** The greatest watermark that any process of this store has sent. */
   greatest: number;
-  /** For each generation, the verdict when the process first appeared. Later processes send greater marks. */
+  /** The result for each generation, fixed when it first appeared because later processes send greater watermarks. */
   readonly verdicts: Map<number, string | undefined>;
 }
 
-/**
- * The most stores that are remembered. The oldest are forgotten first. A cluster has as many as nodes, and one more for each
- * replaced store.
- */
+/** The maximum number of stores to track, evicting the oldest first. A cluster has one per node, plus one per replaced store. */
 const storesMax = 4_096;
 
-/** The most processes of one store that are remembered: more than can still have something under way. */
+/** The maximum number of processes to track per store. It exceeds the number that can still have frames in flight. */
 const openingsMax = 16;
 
-/** Remembers the marks of stores by their replica id. */
 export class StoreWitness {
   readonly #stores = new Map<number, Heard>();
 
-  /**
-   * Notes a mark that is known from before this process. A process of the store had sent it, so that process is not judged by it.
-   */
+  /** Records a watermark that this node saw before it restarted. The process that sent it is exempt from the check. */
   remember(replicaId: number, generation: number, mark: number): void {
     const heard = this.#stores.get(replicaId) ?? { greatest: 0, verdicts: new Map() };
     dropOldest(this.#stores, storesMax);
@@ -42,7 +34,7 @@ export class StoreWitness {
     heard.verdicts.set(generation, undefined);
   }
 
-  /** Why the store of the greeting node must have been put back. `undefined`: it was not. */
+  /** Returns evidence that the sender's store was rolled back, or `undefined` if there is none. */
   setBack(hello: Hello): string | undefined {
     const { replicaId, generation, openedAtMark } = hello;
     let heard = this.#stores.get(replicaId);
@@ -52,22 +44,22 @@ export class StoreWitness {
       this.#stores.set(replicaId, heard);
     }
     const { greatest, verdicts } = heard;
-    // The greeting of a process that is gone may arrive after those of its successor, which announced later marks. So each
-    // process is judged once, by the marks that were known when it first appeared.
+    // A dead process's handshake may arrive after its successor has announced later watermarks. So each process is checked once,
+    // against the watermarks that were known when it first appeared.
     if (verdicts.has(generation)) return verdicts.get(generation);
     const seconds = Math.ceil((greatest - openedAtMark) / 1_000_000);
-    // 0: the process does not say.
+    // 0 means that the process doesn't report a watermark.
     const verdict =
       openedAtMark === 0 || openedAtMark >= greatest
         ? undefined
-        : `the data store of ${hello.nodeId} has been put back to an earlier state: it opened about ${seconds} s behind what it had said before`;
+        : `the data store of ${hello.nodeId} was rolled back: it opened about ${seconds} s behind the last watermark that it reported`;
     dropOldest(verdicts, openingsMax);
     verdicts.set(generation, verdict);
     heard.greatest = Math.max(greatest, openedAtMark);
     return verdict;
   }
 
-  /** The node said that its store holds this mark. */
+  /** Records a watermark that a peer has reported. */
   heard({ replicaId, generation }: Hello, mark: number): void {
     const heard = this.#stores.get(replicaId);
     if (heard?.verdicts.has(generation) === true && mark > heard.greatest) heard.greatest = mark;

@@ -1,6 +1,6 @@
 /**
- * The newest mark that each peer's store holds on stable storage, as the peer reports with every heartbeat in either direction.
- * It shows how much of what the peer took is certainly still there.
+ * Tracks the newest durable watermark of each peer's store, which heartbeats carry in both directions. The watermark shows which of
+ * the writes that the peer accepted are guaranteed to have survived.
  */
 
 import { type HandshakeStore, startedBefore } from '../core/membership/store-process.ts';
@@ -12,13 +12,13 @@ interface Heard {
   mark: number;
 }
 
-/** Remembers marks by node: at most as many as there are members. */
+/** Holds at most one entry per member. */
 export class StoredMarks {
   readonly #heard = new Map<string, Heard>();
 
   /**
-   * The process that answers at the node's address reported the mark of its store. This replaces what was known of another store
-   * of the node. If the process is already gone, its successor's answers will follow and replace this.
+   * Records a watermark from the process that responds at the node's address, replacing the watermark of any other store. If that
+   * process is already dead, its successor's responses will replace the entry again.
    */
   answered(process: Process & { readonly nodeId: string }, mark: number): void {
     const heard = this.#heard.get(process.nodeId);
@@ -26,23 +26,22 @@ export class StoredMarks {
     else if (mark > heard.mark) heard.mark = mark;
   }
 
-  /** A greeted process of a calling node reported the mark of its store. 0: it does not say. */
+  /** Records a watermark from an incoming heartbeat. 0 means that the caller doesn't report one. */
   heard(process: Process & { readonly nodeId: string }, mark: number): void {
     const heard = this.#heard.get(process.nodeId);
     if (heard?.process.replicaId === process.replicaId) {
       if (mark > heard.mark) heard.mark = mark;
-      // A frame of a process that is gone may come late. It does not replace the mark of its successor's store.
+      // A late frame from a dead process must not replace the watermark of its successor's store.
     } else if (heard === undefined || !startedBefore(process, heard.process)) {
       this.#heard.set(process.nodeId, { process, mark });
     }
   }
 
-  /** The node is no member any more. */
   forget(node: string): void {
     this.#heard.delete(node);
   }
 
-  /** The newest mark of the node's store as it is now; 0: not known. */
+  /** Returns the newest watermark of the node's current store, or 0 if unknown. */
   of(node: string): number {
     return this.#heard.get(node)?.mark ?? 0;
   }

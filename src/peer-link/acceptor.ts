@@ -16,7 +16,7 @@ export interface AcceptorDependencies {
 }
 
 export interface AcceptorOptions {
-  /** A caller must send its handshake within this time. */
+  /** The time limit for a caller to send its handshake. */
   readonly helloTimeoutMs?: number;
   /** The maximum number of streams, including those without a handshake. Default 4,096. */
   readonly streamsMax?: number;
@@ -36,7 +36,6 @@ export class Acceptor {
     this.#options = { helloTimeoutMs: handshakeTimeoutMs, streamsMax: 4_096, ...options };
   }
 
-  /** The number of open streams. */
   get size(): number {
     return this.#streams.size;
   }

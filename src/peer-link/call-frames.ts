@@ -1,10 +1,10 @@
-/** Writes calls and replies into frames, as `peer-calls.ts` defines for each. */
+/** Encodes calls and replies into frames, using the table in `peer-calls.ts`. */
 
 import type { ReplicaCall, ReplicaReply } from '../gen/kindred/peer/v1/peer.ts';
 import { FrameWriter } from './frame-writer.ts';
 import { callBytes, envelopeBytes, messageOf, replyBytes, replyMessageOf } from './peer-calls.ts';
 
-/** An encoded `ExchangeRequest` without a greeting. */
+/** Encodes an `ExchangeRequest` without a handshake. */
 export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[]): Uint8Array {
   let capacity = envelopeBytes;
   for (const { call } of calls) capacity += call === undefined ? envelopeBytes : callBytes(call);
@@ -25,7 +25,7 @@ export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[]
   return frame.finish();
 }
 
-/** An encoded `ExchangeResponse` without the answer to a greeting. */
+/** Encodes an `ExchangeResponse` without a handshake response. */
 export function encodeReplies(sent: readonly ReplicaReply[]): Uint8Array {
   let capacity = envelopeBytes;
   for (const { reply } of sent) capacity += reply === undefined ? envelopeBytes : replyBytes(reply);

@@ -1,16 +1,16 @@
 /**
- * Which releases may talk to each other. A node speaks a range of versions of the peer protocol, and reads all storage formats up
- * to its newest. The two have separate numbers. The protocol is about frames, and both sides use the newest version that they
- * share. The format is about records, which are sent as they are stored.
+ * Decides which releases can communicate. A node supports a range of peer protocol versions, and reads all storage formats up to
+ * its newest. The two are numbered separately. The protocol version covers frames, and two nodes use the newest version that both
+ * support. The storage format covers records, which are sent exactly as they are stored.
  */
 
 import { firstFormat } from '../core/membership/storage-format.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
-/** The versions of the peer protocol that this code speaks. Raise `oldest` only when no supported release needs it any more. */
+/** The supported protocol versions. Raise `oldest` only when no supported release needs it. */
 export const peerProtocol = { oldest: 3, newest: 3 } as const;
 
-/** What a greeting says about its release. The defaults apply to releases that do not say more. */
+/** The handshake fields that describe a release. Older releases omit some of them, so defaults apply. */
 type Release = Pick<
   Hello,
   | 'nodeId'
@@ -21,10 +21,7 @@ type Release = Pick<
   | 'newestStorageFormat'
 >;
 
-/**
- * What this release says about itself in greetings. Defaults are left out, so an earlier release sees the same greeting as its
- * own.
- */
+/** Returns this release's handshake fields. Defaults are omitted, so that an older release sees the same handshake as its own. */
 export function compatibilityOf(formats: {
   readonly holds: number;
   readonly reads: number;
@@ -39,13 +36,13 @@ export function compatibilityOf(formats: {
   };
 }
 
-/** The version of the protocol that two nodes use. `undefined`: they share none. */
+/** Returns the protocol version that two nodes use, or `undefined` if they have none in common. */
 export function commonProtocol(one: Release, other: Release): number | undefined {
   const newest = Math.min(newestProtocolOf(one), newestProtocolOf(other));
   return newest >= Math.max(one.protocolVersion, other.protocolVersion) ? newest : undefined;
 }
 
-/** Why the releases of two nodes must not talk, or `undefined` if they may. */
+/** Returns the reason that two releases are incompatible, or `undefined` if they are compatible. */
 export function incompatibility(one: Release, other: Release): string | undefined {
   if (commonProtocol(one, other) === undefined) {
     return `peer protocol versions differ: ${protocolsOf(one)}, ${protocolsOf(other)}`;
@@ -53,23 +50,21 @@ export function incompatibility(one: Release, other: Release): string | undefine
   return unreadable(one, other) ?? unreadable(other, one);
 }
 
-/** To a node that cannot read a record, the record looks damaged, and the node would have the others replace it. */
+/** A node would treat a record in an unknown format as corrupt, and ask the other replicas to replace it. */
 function unreadable(reader: Release, holder: Release): string | undefined {
   const reads = newestFormatOf(reader);
   const holds = formatOf(holder);
   if (holds <= reads) return undefined;
   return (
-    `${nameOf(reader)} reads storage formats up to ${reads}, and the cluster has begun to write format ${holds}: ` +
+    `${nameOf(reader)} reads storage formats up to ${reads}, but the cluster has started writing format ${holds}: ` +
     `start ${JSON.stringify(reader.nodeId)} with the release of ${nameOf(holder)}, or a newer one`
   );
 }
 
-/** The storage format of the greeting node's data. */
 export function formatOf({ storageFormat }: Release): number {
   return storageFormat || firstFormat;
 }
 
-/** The newest storage format that the greeting node reads. */
 export function newestFormatOf({ newestStorageFormat }: Release): number {
   return newestStorageFormat || firstFormat;
 }

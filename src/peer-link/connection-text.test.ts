@@ -7,9 +7,9 @@ test.each([
     'connection refused',
   ],
   ['read ECONNRESET', 'the connection was reset'],
-  ['Connection dropped', 'the connection broke'],
-  ['Name resolution failed for target dns:n9:7500', 'its name cannot be resolved'],
-  ['No connection established. Last error: connect EHOSTUNREACH 10.0.0.9:7500', 'no route to it'],
+  ['Connection dropped', 'the connection was lost'],
+  ['Name resolution failed for target dns:n9:7500', 'the host name cannot be resolved'],
+  ['No connection established. Last error: connect EHOSTUNREACH 10.0.0.9:7500', 'no route to host'],
   ['No connection established. Last error: null. Resolution note: ', 'no connection'],
   [
     'No connection established. Last error: Error: Protocol error. Resolution note: ',

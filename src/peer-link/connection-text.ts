@@ -1,18 +1,16 @@
-/** Translates the gRPC library's texts about broken connections for people. */
+/** Translates the gRPC library's connection errors into short, readable messages. */
 
 const meanings: readonly (readonly [RegExp, string])[] = [
   [/\bECONNREFUSED\b/, 'connection refused'],
-  [/\b(ETIMEDOUT|connect timed out)\b/i, 'no answer to the attempt to connect'],
-  [/\b(EHOSTUNREACH|ENETUNREACH|EHOSTDOWN|ENETDOWN)\b/, 'no route to it'],
-  [/\b(ENOTFOUND|EAI_AGAIN)\b|^Name resolution failed/, 'its name cannot be resolved'],
+  [/\b(ETIMEDOUT|connect timed out)\b/i, 'the connection attempt timed out'],
+  [/\b(EHOSTUNREACH|ENETUNREACH|EHOSTDOWN|ENETDOWN)\b/, 'no route to host'],
+  [/\b(ENOTFOUND|EAI_AGAIN)\b|^Name resolution failed/, 'the host name cannot be resolved'],
   [/\b(ECONNRESET|EPIPE)\b/, 'the connection was reset'],
-  [/^Connection dropped/, 'the connection broke'],
-  [/keepalive/i, 'the connection fell silent'],
+  [/^Connection dropped/, 'the connection was lost'],
+  [/keepalive/i, 'a keepalive ping timed out'],
 ];
 
-/**
- * A reason in a few words. An unknown text stays as the library wrote it, without the part that the library adds to everything.
- */
+/** Returns a short reason. An unrecognized error keeps its text, minus the library's boilerplate. */
 export function connectionText(details: string): string {
   for (const [words, meaning] of meanings) if (words.test(details)) return meaning;
   const text = details

@@ -22,7 +22,7 @@ export interface DialTarget {
 
 export interface DialerOptions extends DialTarget {
   readonly channel: PeerChannel;
-  /** Limits connecting and the handshake together. */
+  /** The time limit for connecting and completing the handshake. */
   readonly helloTimeoutMs?: number | undefined;
   /** The delays between attempts. Without it, the dialer closes when its first stream ends. */
   readonly backoff?: Backoff;
@@ -30,7 +30,6 @@ export interface DialerOptions extends DialTarget {
   readonly rejectedRetryMs?: number;
 }
 
-/** Why there is no connection. */
 export type DisconnectReason =
   | 'unreachable' // Nothing listens at the address.
   | 'reset' // The stream broke, or the peer closed it.
@@ -103,7 +102,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
   }
 
   start(): void {
-    assert(this.#timer === undefined && !this.#isClosed, 'a dialer is started once');
+    assert(this.#timer === undefined && !this.#isClosed, 'a dialer can be started only once');
     this.#dial();
   }
 
@@ -175,7 +174,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     try {
       response = this.#channel.decode(frame);
     } catch (error) {
-      this.malformed(`a frame that does not decode: ${(error as Error).message}`);
+      this.malformed(`a frame that cannot be decoded: ${(error as Error).message}`);
       return;
     }
     if (this.#peer !== undefined) this.#channel.received(response, this.#peer);

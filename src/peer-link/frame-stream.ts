@@ -1,7 +1,4 @@
-/**
- * One end of a gRPC stream between nodes, which carries frames with checksums. The two ends differ only in how they end
- * (`StreamEnd`).
- */
+/** One end of a gRPC stream of checksummed frames. The two ends differ only in how they close (`StreamEnd`). */
 
 import { assert } from '../core/assert.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -18,13 +15,13 @@ export interface FrameStreamOptions {
   readonly closeGraceMs: number;
 }
 
-/** The length of the checksum after each frame, little-endian. */
+/** The size of the little-endian checksum after each frame. */
 const checksumBytes = 4;
 
 /**
- * The frame as a gRPC message, followed by its CRC-32. TCP's 16-bit checksum lets one of some ten thousand damaged segments pass
- * (Stone and Partridge, SIGCOMM 2000), and a proxy or switch that damages data in its memory computes a new one. Records have
- * checksums of their own, but the contexts, dots and errors around them do not.
+ * Wraps a frame and its CRC-32 in a gRPC message. TCP's 16-bit checksum misses roughly one in ten thousand corrupt segments (Stone
+ * and Partridge, SIGCOMM 2000), and a proxy or switch that corrupts data in memory recomputes it. Records have their own checksums,
+ * but the contexts, dots and errors around them don't.
  */
 function sealed(frame: Uint8Array): Buffer {
   const bytes = frameMessage(frame, checksumBytes);
@@ -32,26 +29,26 @@ function sealed(frame: Uint8Array): Buffer {
   return bytes;
 }
 
-/** The frame without its checksum. `undefined`: it is not what was sent. */
+/** Returns the frame without its checksum, or `undefined` if it's corrupt. */
 function opened(bytes: Buffer): Uint8Array | undefined {
   const length = bytes.byteLength - checksumBytes;
   if (length < 0) return undefined;
-  // A plain Uint8Array, so that no code behind the network can depend on Buffer's methods.
+  // Use a plain Uint8Array, so that callers can't depend on Buffer's methods.
   const frame = new Uint8Array(bytes.buffer, bytes.byteOffset, length);
   return crc32(frame) === bytes.readUInt32LE(length) ? frame : undefined;
 }
 
-/** What differs between the two ends of a stream. */
+/** The behavior that differs between the two ends of a stream. */
 export interface StreamEnd {
   /** The address of the other end, for messages. */
   readonly peer: string;
-  /** The last thing that this end sends: the status on the accepting side, nothing on the dialling side. */
+  /** The trailers that end the stream. Only the accepting side sends them. */
   readonly goodbye: HeaderBlock | 'none';
-  /** Why the stream ended, if this end did not give it up. `undefined`: the other end closed it. */
+  /** Returns the error that ended the stream, or `undefined` if the other end closed it cleanly. Not used if this end aborted. */
   reason(): NetworkError | undefined;
   /** See `FrameStream.impostor`. */
   impostor?(id: string): string | undefined;
-  /** Called once, when nothing is sent or received any more. */
+  /** Called once, when the stream has stopped sending and receiving. */
   finished(): void;
 }
 
@@ -64,11 +61,11 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   readonly #drainListeners: (() => void)[] = [];
   readonly #closeListeners: ((error: NetworkError | undefined) => void)[] = [];
   #frameListener: ((frame: Uint8Array) => void) | undefined;
-  /** What arrived before there was a listener. The window of the stream limits it. */
+  /** The bytes that arrived before there was a listener. The stream's flow control window limits them. */
   #unread: Buffer[] | undefined = [];
-  /** Called after the unread frames, if the stream has ended meanwhile. */
+  /** Runs after the unread frames are delivered, if the stream ended before then. */
   #onceRead: (() => void) | undefined;
-  /** The bytes of frames that wait for the other end, or for the socket. */
+  /** The total size of the frames that are waiting for flow control or for the socket. */
   #pendingBytes = 0;
   #held = false;
   #closing = false;
@@ -87,7 +84,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
     stream.receiver = this;
   }
 
-  // ---- what the node does ----
+  // ---- Local operations ----
 
   send(frame: Uint8Array): boolean {
     if (this.#closing || this.#finished) return false;
@@ -96,7 +93,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
       this.#breakOff(
         new NetworkError(
           'frame-too-large',
-          `a frame of ${bytes} bytes was to be sent to ${this.#end.peer}; the limit is ${this.#options.frameBytesMax}`,
+          `cannot send a frame of ${bytes} bytes to ${this.#end.peer}; the limit is ${this.#options.frameBytesMax}`,
         ),
       );
       return false;
@@ -108,7 +105,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   }
 
   onFrame(listener: (frame: Uint8Array) => void): void {
-    assert(this.#frameListener === undefined, 'a frame stream has one frame listener');
+    assert(this.#frameListener === undefined, 'a frame stream can have only one frame listener');
     this.#frameListener = listener;
     // Frames are delivered by the event loop, never inside this call.
     this.#env.timers.endOfTick(() => this.#readOn());
@@ -137,7 +134,6 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
     });
   }
 
-  /** Resolves when the stream has closed. */
   closed(): Promise<void> {
     return new Promise((resolve) => {
       if (this.#finished) resolve();
@@ -145,7 +141,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
     });
   }
 
-  // ---- what the other end does ----
+  // ---- Events from the other end ----
 
   body(bytes: Buffer): void {
     if (this.#unread === undefined) this.#read(bytes);
@@ -153,12 +149,12 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   }
 
   halfClosed(): void {
-    // The dialling side has finished. What is still queued here is sent before the status.
+    // The dialing side has finished. Send the queued frames before the status.
     if (this.#end.goodbye !== 'none') this.#afterUnread(() => this.#endAfterQueued());
   }
 
   over(): void {
-    // `#breakOff` says why.
+    // `#breakOff` reports the error.
     if (this.#breaking !== undefined) return;
     const reason = this.#end.reason();
     if (reason === undefined) this.#afterUnread(() => this.#finish(undefined));
@@ -186,14 +182,14 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   }
 
   #receive(message: Buffer): void {
-    // The listener of an earlier frame in the same bytes may have ended the stream.
+    // The listener may have closed the stream while handling an earlier frame from the same chunk.
     if (this.#isDeaf) return;
     const frame = opened(message);
     if (frame !== undefined) {
       this.#frameListener?.(frame);
       return;
     }
-    const text = `a frame from ${this.#end.peer} was damaged on its way: its checksum does not match`;
+    const text = `a frame from ${this.#end.peer} was corrupted in transit: its checksum does not match`;
     this.#breakOff(new NetworkError('frame-damaged', text));
   }
 
@@ -201,23 +197,22 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
     return this.#finished || this.#closing || this.#breaking !== undefined;
   }
 
-  // ---- ending ----
+  // ---- Closing ----
 
-  /** Sends what is queued and then the end. */
   #endAfterQueued(): void {
     this.#closing = true;
     this.#stream.finish(this.#end.goodbye);
   }
 
-  /** The stream cannot go on. */
+  /** Aborts the stream. */
   #breakOff(error: NetworkError): void {
     this.#breaking ??= error;
     this.#stream.close(errorCodes.cancel);
-    // Not inside `send`, because its caller is in the middle of its own bookkeeping.
+    // Defer the listeners, because the caller of `send` may be in the middle of updating its state.
     this.#env.timers.endOfTick(() => this.#finish(error));
   }
 
-  /** The stream is over. Only the first end counts. An end that this side asked for is not an error. */
+  /** Marks the stream as closed. Only the first call has an effect. A close that this side requested is not an error. */
   #finish(error: NetworkError | undefined): void {
     if (this.#finished) return;
     this.#finished = true;
@@ -229,10 +224,10 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
 
   #taken(bytes: number): void {
     this.#pendingBytes -= bytes;
-    // Resumes at half, so that a full queue is refilled in large steps and not frame by frame.
+    // Resume at half the limit, so that a full queue refills in large batches instead of frame by frame.
     if (!this.#held || this.#pendingBytes > this.#options.sendBytesMax / 2) return;
     this.#held = false;
-    // Not inside `send`, which may be what frees the room.
+    // Defer the listeners, because this may be running inside `send`.
     this.#env.timers.endOfTick(() => {
       if (this.#closing || this.#finished || this.#held) return;
       for (const listener of this.#drainListeners) listener();
@@ -246,7 +241,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
         const limit = this.#options.frameBytesMax;
         return new NetworkError(
           'frame-too-large',
-          `a frame of ${fault.bytes} bytes came from ${peer}; the limit is ${limit}`,
+          `received a frame of ${fault.bytes} bytes from ${peer}; the limit is ${limit}`,
         );
       }
       case 'compressed':

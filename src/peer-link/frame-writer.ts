@@ -1,7 +1,4 @@
-/**
- * Writes frames in one pass into one allocation, from the last byte to the first, because the length of a message comes before
- * its content. `peer-calls.ts` explains why.
- */
+/** Writes a frame into one buffer, backward because a length precedes its content. See `peer-calls.ts` for the motivation. */
 
 import { assert } from '../core/assert.ts';
 import { utf8Bytes } from '../core/membership/gossip-message.ts';
@@ -9,17 +6,17 @@ import { utf8Bytes } from '../core/membership/gossip-message.ts';
 const varintType = 0;
 const fixed64Type = 1;
 const lengthType = 2;
-/** For ASCII texts up to this length, a loop is faster than a call out of JavaScript. */
+/** For ASCII strings up to this length, a loop is faster than a native call. */
 const shortTextBytes = 32;
 
-/** Writes a frame from its end to its start. Fields with the default of proto3 are left out. */
+/** Omits fields that have their proto3 default value. */
 export class FrameWriter {
   readonly #bytes: Buffer;
   /** The index of the last written byte. */
   at: number;
 
   constructor(capacity: number) {
-    // From Node's pool if the frame is small, because every array of its own costs garbage collection later.
+    // Small frames come from Node's buffer pool, which reduces garbage collection.
     this.#bytes = Buffer.allocUnsafe(capacity);
     this.at = capacity;
   }
@@ -38,7 +35,10 @@ export class FrameWriter {
 
   fixed(field: number, value: number): void {
     if (value === 0) return;
-    assert(Number.isSafeInteger(value) && value > 0, 'numbers on the wire are integers from 0 below 2^53');
+    assert(
+      Number.isSafeInteger(value) && value > 0,
+      'numbers on the wire must be nonnegative integers below 2^53',
+    );
     this.at -= 8;
     this.#bytes.writeUInt32LE(value % 2 ** 32, this.at);
     this.#bytes.writeUInt32LE(Math.floor(value / 2 ** 32), this.at + 4);
@@ -63,24 +63,21 @@ export class FrameWriter {
     this.close(field, end);
   }
 
-  /** Bytes without a tag or a length. */
+  /** Writes raw bytes without a tag or a length. */
   content(value: Uint8Array): void {
     this.at -= value.byteLength;
     this.#bytes.set(value, this.at);
   }
 
-  /**
-   * Makes a field of everything that was written since `at` was `end`. An empty field is written, too, like the members of a
-   * `oneof`.
-   */
+  /** Wraps everything written since `at` was `end` in a field, even if it's empty, as a `oneof` member requires. */
   close(field: number, end: number): void {
     this.#varint(end - this.at);
     this.#tag(field, lengthType);
   }
 
   finish(): Uint8Array {
-    // Writes before the start of a typed array disappear, so the computed maximum size must never be too small.
-    assert(this.at >= 0, 'a frame is no larger than was computed for it');
+    // Writes before the start of a typed array are silently dropped, so the capacity must never be too small.
+    assert(this.at >= 0, 'a frame must not exceed its computed size');
     const { buffer, byteOffset, byteLength } = this.#bytes;
     return new Uint8Array(buffer, byteOffset + this.at, byteLength - this.at);
   }
@@ -92,7 +89,10 @@ export class FrameWriter {
   }
 
   #varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, 'numbers on the wire are integers from 0 below 2^53');
+    assert(
+      Number.isSafeInteger(value) && value >= 0,
+      'numbers on the wire must be nonnegative integers below 2^53',
+    );
     if (value < 128) {
       this.#bytes[--this.at] = value;
       return;

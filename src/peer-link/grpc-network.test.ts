@@ -1,4 +1,4 @@
-/** What only the network over sockets has to do; the rest is in test/acceptance/network-suite.ts. */
+/** Tests the behavior that is specific to real sockets. The shared tests are in test/acceptance/network-suite.ts. */
 
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -15,7 +15,7 @@ const host = '127.0.0.1';
 const identity = (bytes: Buffer): Buffer => bytes;
 const exchange = '/kindred.peer.v1.ReplicaService/Exchange';
 
-/** The port on which a server of grpc-js listens now. */
+/** Binds a grpc-js server and resolves to its port. */
 function bound(server: grpc.Server): Promise<number> {
   return new Promise((resolve, reject) => {
     server.bindAsync(`${host}:0`, grpc.ServerCredentials.createInsecure(), (error, port) =>
@@ -47,7 +47,7 @@ test('the peer port serves the two peer methods and nothing else', async () => {
   expect(codes).toEqual(Array(4).fill(grpc.status.UNIMPLEMENTED));
 });
 
-test('a gRPC server that is no peer is named as such', async () => {
+test('reports a gRPC server that is not a peer', async () => {
   const other = new grpc.Server();
   const port = await bound(other);
   const stream = network.dial({ host, port }, 'data');
@@ -58,7 +58,7 @@ test('a gRPC server that is no peer is named as such', async () => {
   expect(error?.message).toContain('is it the client port?');
 });
 
-test('connections beyond the limit are closed at once, and others go on', async () => {
+test('closes connections above the limit immediately without affecting the others', async () => {
   const small = new GrpcNetwork({ env }, { closeGraceMs: 100, connectionsMax: 2 });
   const listener = await small.listen({ host, port: 0 }, (_channel, stream) =>
     stream.onFrame((frame) => stream.send(frame)),
@@ -79,7 +79,7 @@ test('connections beyond the limit are closed at once, and others go on', async 
   await small.close();
 });
 
-/** A frame as the message of a gRPC call: its CRC-32 stands behind it. */
+/** Returns the gRPC message for a frame, which ends with the frame's CRC-32. */
 function sealed(frame: string): Buffer {
   const sum = Buffer.alloc(4);
   sum.writeUInt32LE(crc32(frame));
@@ -125,7 +125,7 @@ test('a peer that runs on grpc-js can be called', async () => {
   other.forceShutdown();
 });
 
-test('what answers without HTTP/2 is named as such', async () => {
+test('reports a server that does not speak HTTP/2', async () => {
   const web = createServer((socket) => {
     socket.on('error', () => {});
     socket.end('HTTP/1.1 400 Bad Request\r\n\r\n');
@@ -138,10 +138,10 @@ test('what answers without HTTP/2 is named as such', async () => {
   web.close();
 });
 
-test('a peer that answers no ping is given up', async () => {
+test('disconnects from a peer that does not respond to pings', async () => {
   const listener = await network.listen({ host, port: 0 }, () => {});
   const sockets: Socket[] = [];
-  // Passes on what the peer says at first, and nothing after that.
+  // The proxy forwards the peer's initial bytes and drops the rest.
   const proxy = createServer((socket) => {
     const onward = connect({ host, port: listener.port });
     sockets.push(socket, onward);
@@ -157,13 +157,13 @@ test('a peer that answers no ping is given up', async () => {
   const error = await new Promise<NetworkError | undefined>((resolve) => stream.onClose(resolve));
   expect(error).toMatchObject({
     code: 'reset',
-    message: expect.stringContaining('the connection fell silent'),
+    message: expect.stringContaining('a keepalive ping timed out'),
   });
   for (const socket of sockets) socket.destroy();
   proxy.close();
 });
 
-test('why nothing can be reached is said in plain words', async () => {
+test('reports a readable reason for a failed connection', async () => {
   const { port, close } = await network.listen({ host, port: 0 }, () => {});
   await close();
   const stream = network.dial({ host, port }, 'data');
@@ -175,14 +175,14 @@ test('why nothing can be reached is said in plain words', async () => {
   });
 });
 
-test('closing gives up a connection that the other side does not answer', async () => {
-  // Accepts TCP and says nothing: neither HTTP/2 nor a refusal.
+test('close aborts a connection that gets no response', async () => {
+  // The server accepts TCP connections but never sends anything.
   const sockets: Socket[] = [];
   const mute = createServer((socket) => sockets.push(socket.resume()));
   mute.listen(0, host);
   await once(mute, 'listening');
   const address = mute.address();
-  if (address === null || typeof address === 'string') throw new Error('a TCP server has a port');
+  if (address === null || typeof address === 'string') throw new Error('expected a TCP address');
   const stream = network.dial({ host, port: address.port }, 'data');
   stream.send(new Uint8Array([1]));
   await expect.poll(() => sockets.length).toBe(1);
@@ -193,7 +193,7 @@ test('closing gives up a connection that the other side does not answer', async 
   mute.close();
 });
 
-test('a partition that heals crashes nobody: an attempt that was given up while it connected stays given up', async () => {
+test('an abandoned connection attempt that completes after a partition heals does not crash the process', async () => {
   const quick = new GrpcNetwork({ env }, { closeGraceMs: 0 });
   const { port, close } = await network.listen({ host, port: 0 }, () => {});
   const closes: unknown[] = [];
@@ -203,7 +203,7 @@ test('a partition that heals crashes nobody: an attempt that was given up while 
     stream.close();
   }
   await expect.poll(() => closes.length).toBe(20);
-  // The connections that came about all the same would throw from an event by now.
+  // If the abandoned connections had completed, their event handlers would have thrown by now.
   const other = quick.dial({ host, port }, 'data');
   other.send(new Uint8Array([1]));
   const closed = new Promise((resolve) => other.onClose(resolve));
@@ -212,7 +212,7 @@ test('a partition that heals crashes nobody: an attempt that was given up while 
   await quick.close();
 });
 
-test('port 0 gives a port of its own each time, and an address that is not ours is refused', async () => {
+test('port 0 binds a new port each time, and a nonlocal address is rejected', async () => {
   const one = await network.listen({ host, port: 0 }, () => {});
   const two = await network.listen({ host, port: 0 }, () => {});
   expect(one.port).not.toBe(two.port);
@@ -222,7 +222,7 @@ test('port 0 gives a port of its own each time, and an address that is not ours 
   });
 });
 
-test('a frame that was damaged on its way breaks the connection, and is not delivered', async () => {
+test('a frame that is corrupted in transit breaks the connection and is not delivered', async () => {
   const received: Uint8Array[] = [];
   const closes: (NetworkError | undefined)[] = [];
   const listener = await network.listen({ host, port: 0 }, (_channel, stream) => {
@@ -232,7 +232,7 @@ test('a frame that was damaged on its way breaks the connection, and is not deli
   const good = new Uint8Array(300).fill(0xab);
   const proxy = createServer((socket) => {
     const onward = connect({ host, port: listener.port });
-    // One bit in the second of the two frames; whoever sums the segments up anew sees nothing.
+    // Flip one bit in the second frame. The proxy recomputes the TCP checksum, so TCP can't detect it.
     socket.on('data', (bytes: Buffer) => {
       const at = bytes.indexOf(Buffer.alloc(100, 0xcd));
       if (at >= 0) bytes[at + 50] = 0xcc;

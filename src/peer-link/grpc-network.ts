@@ -1,12 +1,12 @@
 /**
- * The real network: frames on gRPC streams. The peer port serves raw bytes under the methods of the peer protocol, and nothing
- * else: no reflection, no health, no client API. `peer-link.ts` and `peer-server.ts` handle encoding and meaning.
+ * The production network, which carries frames on gRPC streams. The peer port serves only the peer protocol's methods, as raw
+ * bytes. It has no reflection, health checks or client API. `peer-link.ts` and `peer-server.ts` encode and interpret the frames.
  *
- * It uses Kindred's own HTTP/2 (`src/http2`) and speaks gRPC itself, which takes little code for one stream of messages. What
- * grpc-js and node:http2 do for each message costs more than one of these frames (ADR 21).
+ * It implements gRPC directly on Kindred's own HTTP/2 (`src/http2`), which takes little code for a single stream. The per-message
+ * overhead of grpc-js and node:http2 exceeds the cost of one of these frames (ADR 21).
  *
- * Each stream has a connection of its own. So control frames never wait behind data in one TCP connection, and a new connection
- * never inherits the backoff or the half-dead state of the one before.
+ * Each stream has its own TCP connection. So control frames never wait behind data, and a new connection never inherits the backoff
+ * or half-open state of the previous one.
  */
 
 import type { Server, Socket } from 'node:net';
@@ -33,30 +33,26 @@ import { connectionText } from './connection-text.ts';
 import { GrpcFrameStream } from './frame-stream.ts';
 import { type PeerSockets, tcpSockets } from './peer-sockets.ts';
 
-/** Limits of the real network. */
 export interface GrpcNetworkOptions {
-  /** The largest frame in bytes. Must be equal on all nodes. Default 16 MiB: an 8 MiB record, and what surrounds it. */
+  /** Must be the same on all nodes. Default 16 MiB, which fits an 8 MiB record and its overhead. */
   readonly frameBytesMax?: number;
-  /**
-   * `send` asks for a pause above this many bytes that the operating system has not taken yet. Default 1 MiB. More would cost
-   * memory for each peer.
-   */
+  /** `send` signals backpressure above this many bytes that the OS hasn't accepted yet. Default 1 MiB, to limit memory per peer. */
   readonly sendBytesMax?: number;
-  /** HTTP/2 receive window in bytes. Default 1 MiB: bandwidth x delay of 10 Gbit/s and 0.8 ms. */
+  /** The HTTP/2 receive window. Default 1 MiB, the bandwidth-delay product of 10 Gbit/s and 0.8 ms. */
   readonly windowBytes?: number;
-  /** How often a connection is pinged. Default 10 s. */
+  /** The interval between pings. Default 10 s. */
   readonly keepaliveMs?: number;
-  /** An unanswered ping breaks the connection after this long. Default 5 s. */
+  /** The connection is closed if a ping gets no response within this time. Default 5 s. */
   readonly keepaliveTimeoutMs?: number;
-  /** How long a closed stream may take to send what was queued. After that it is cut off. Default 1 s. */
+  /** How long a closed stream may keep sending queued frames before it's aborted. Default 1 s. */
   readonly closeGraceMs?: number;
-  /** The most streams at once on one connection. A node opens one. Default 8. */
+  /** The maximum number of concurrent streams per connection. A node opens only one. Default 8. */
   readonly streamsPerConnectionMax?: number;
-  /** The most accepted connections of one port. More are closed at once. Default 10,000: those of 2,000 other nodes. */
+  /** A port closes connections above this limit immediately. Default 10,000, enough for 2,000 peers. */
   readonly connectionsMax?: number;
 }
 
-/** These names are part of the protocol and may not change. */
+/** These names are part of the protocol and must not change. */
 const methodPaths: Readonly<Record<PeerChannel, string>> = {
   data: '/kindred.peer.v1.ReplicaService/Exchange',
   background: '/kindred.peer.v1.BackgroundService/Exchange',
@@ -73,14 +69,13 @@ const responseHeading = encodeFields([[':status', '200'], contentType]);
 const okTrailers = encodeFields([['grpc-status', '0']]);
 /** Frames up to this size are received in one piece. */
 const http2FrameBytesMax = 64 * 1024;
-/** A connection without an open stream ends after this. */
+/** The timeout for a connection without an open stream. */
 const idleMs = 30_000;
-/** Nothing is sent ahead of its reader beyond the window of each stream. */
+/** No buffering is allowed beyond each stream's flow control window. */
 const uploads = new UploadBudget(0);
-/** Right after the code that runs now, because the senders have already gathered everything of one tick. */
+/** Flushes right after the current callback, because senders have already batched everything from this tick. */
 const flushLater = (flush: () => void): void => process.nextTick(flush);
 
-/** Implements `Network` with gRPC over TCP, or over other sockets. */
 export class GrpcNetwork implements Network {
   readonly #env: Env;
   readonly #sockets: PeerSockets;
@@ -145,7 +140,7 @@ export class GrpcNetwork implements Network {
       connections.add(connection);
       socket.on('close', () => connections.delete(connection));
     });
-    // Includes sockets that cannot be used yet.
+    // Includes sockets that aren't ready for use yet.
     const sockets = new Set<Socket>();
     server.on('connection', (socket) => {
       sockets.add(socket);
@@ -160,7 +155,7 @@ export class GrpcNetwork implements Network {
         closed ??= new Promise((resolve) => {
           this.#listeners.delete(listener);
           for (const stream of accepted) stream.close();
-          // Streams have time to finish. Connections that are held open longer are cut.
+          // Give streams time to finish, then destroy the remaining connections.
           const force = env.timers.after(this.#options.closeGraceMs, () => {
             for (const socket of sockets) socket.destroy();
           });
@@ -217,7 +212,7 @@ export class GrpcNetwork implements Network {
       if (fault !== undefined && !isEstablished) {
         return new NetworkError('not-a-peer', `stream to ${peer}: ${fault}; ${notPeer}`);
       }
-      const why = broken ?? fault ?? 'the connection broke';
+      const why = broken ?? fault ?? 'the connection was lost';
       return new NetworkError(isConnected ? 'reset' : 'unreachable', `stream to ${peer}: ${why}`);
     };
     const finished = (): void => {
@@ -250,7 +245,8 @@ export class GrpcNetwork implements Network {
 
   #accepted(http2Stream: Http2Stream, { socket }: Session, among: Set<GrpcFrameStream>): GrpcFrameStream {
     const peer = `${socket.remoteAddress ?? 'a peer'}:${socket.remotePort ?? '?'}`;
-    const reason = (): NetworkError => new NetworkError('reset', `stream with ${peer}: the connection broke`);
+    const reason = (): NetworkError =>
+      new NetworkError('reset', `stream with ${peer}: the connection was lost`);
     const finished = (): void => {
       this.#streams.delete(stream);
       among.delete(stream);
@@ -275,7 +271,7 @@ export class GrpcNetwork implements Network {
   }
 }
 
-/** The port on which `server` listens. Rejects with NetworkError if the address is not available. */
+/** Starts listening and resolves to the bound port. Rejects with NetworkError if the address is unavailable. */
 function listening(
   server: Server,
   address: { readonly host: string; readonly port: number },
@@ -288,7 +284,7 @@ function listening(
     server.once('error', decline);
     server.listen(address.port, address.host, () => {
       server.off('error', decline);
-      // Once the server listens, errors concern single connections, which report them themselves.
+      // Later errors concern individual connections, which report them separately.
       server.on('error', () => {});
       const bound = server.address();
       resolve(typeof bound === 'object' && bound !== null ? bound.port : address.port);
@@ -296,7 +292,7 @@ function listening(
   });
 }
 
-/** The requested channel. If there is none, this answers the call itself. */
+/** Returns the requested channel. If there is no such channel, rejects the call and returns `undefined`. */
 function channelOfRequest(stream: Http2Stream, { fields, path }: RequestHead): PeerChannel | undefined {
   if (headerValue(fields, 'content-type')?.startsWith('application/grpc') !== true) {
     stream.respond(encodeFields([[':status', '415']]), true);
@@ -318,16 +314,15 @@ function decline(stream: Http2Stream, code: status, message: string): void {
   stream.respond(rejection, true);
 }
 
-/** What the accepting side has sent besides frames. */
+/** The status that the accepting side has reported in its headers or trailers. */
 type Response =
   | { readonly kind: 'goes-on' }
-  /** The stream has ended with the status OK. */
+  /** The stream has ended with status OK. */
   | { readonly kind: 'ended' }
   | { readonly kind: 'refusal'; readonly error: NetworkError };
 
-const notPeer = 'what answers there is not a Kindred peer port (is it the client port?)';
+const notPeer = 'the address is not a Kindred peer port (is it the client port?)';
 
-/** What headers or trailers mean. */
 function responseOf(fields: readonly HeaderField[], peer: string): Response {
   const httpStatus = headerValue(fields, ':status');
   if (httpStatus !== undefined && httpStatus !== '200') {
@@ -360,7 +355,7 @@ function decodedMessage(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text; // made by somebody else, and good enough as it is
+    return text; // Another implementation sent it, and the raw text is good enough.
   }
 }
 

@@ -16,7 +16,7 @@ test('a difference names the path, both values and both nodes', () => {
   ]);
 });
 
-test('members of a list are matched by id or name, not by place', () => {
+test('matches list elements by ID or name instead of by position', () => {
   const one = {
     members: [
       { id: 'a', weight: 1 },
@@ -32,14 +32,14 @@ test('members of a list are matched by id or name, not by place', () => {
   ]);
 });
 
-test('lists of other things are compared by place', () => {
+test('compares other lists by position', () => {
   expect(differences({ seeds: ['a', 'b'] }, { seeds: ['a', 'c', 'd'] })).toEqual([
     'seeds[1]: "b" on "n1", "c" on "n2"',
     'seeds[2]: nothing on "n1", "d" on "n2"',
   ]);
 });
 
-test('five differences are shown, the others counted, and long values cut', () => {
+test('shows five differences, counts the rest, and truncates long values', () => {
   const one = Object.fromEntries(Array.from({ length: 9 }, (_, i) => [`f${i}`, i]));
   const other = Object.fromEntries(Array.from({ length: 9 }, (_, i) => [`f${i}`, 'x'.repeat(500)]));
   const found = differences(one, other);
@@ -48,20 +48,20 @@ test('five differences are shown, the others counted, and long values cut', () =
   expect(found.every((line) => line.length < 200)).toBe(true);
 });
 
-test('what is not JSON, of another shape, or very deep is a difference and no crash', () => {
+test('reports invalid JSON, mismatched types and deep nesting as differences without crashing', () => {
   expect(differences('{', '{}')).toEqual(['the configuration of "n1" is not JSON']);
   expect(differences('{}', '[]')).toEqual(['all: {} on "n1", [] on "n2"']);
   expect(differences('3', 'null')).toEqual(['all: 3 on "n1", null on "n2"']);
   const deep = (leaf: number): string => `${'{"a":'.repeat(1_000)}${leaf}${'}'.repeat(1_000)}`;
   expect(differences(deep(1), deep(2)).length).toBe(1);
   expect(differences('{"a":1,"b":2}', '{"b":2,"a":1}')).toEqual([
-    'only the order or the spelling of equal values',
+    'the values are equal, but their order or formatting differs',
   ]);
-  // A name of the language is a field like any other.
+  // `__proto__` is treated like any other field.
   expect(differences('{"__proto__":1}', '{}')).toEqual(['__proto__: 1 on "n1", nothing on "n2"']);
 });
 
-test('an answer from another node names the address', () => {
+test('a response from the wrong node is reported with its address', () => {
   const own = { protocolVersion: 3 } as Hello;
   const rejection = (self: Partial<Hello> | undefined, peer: string): string | undefined =>
     rejectionIn(
@@ -71,7 +71,7 @@ test('an answer from another node names the address', () => {
   const self = { nodeId: 'n3', protocolVersion: 3 };
   expect(rejection(self, 'n3')).toBeUndefined();
   expect(rejection(self, 'n2')).toBe(
-    'the node at a:1 is "n3", not "n2": check the address of both in the configuration',
+    'the node at a:1 is "n3", not "n2": check both addresses in the configuration',
   );
-  expect(rejection(undefined, 'n2')).toBe('the node at a:1 did not say who it is');
+  expect(rejection(undefined, 'n2')).toBe('the node at a:1 did not identify itself');
 });

@@ -17,11 +17,10 @@ import { incompatibility } from './compatibility.ts';
 /** The default time limit for connecting and completing a handshake. */
 export const handshakeTimeoutMs = 3_000;
 
-/** The most differences that a refusal lists. The rest are counted. */
+/** The maximum number of differences that a rejection lists. The rest are only counted. */
 const differencesShown = 5;
-/** The most characters of a value that a difference shows. */
 const valueCharactersShown = 80;
-/** Deeper than any configuration, as protection against what a stranger may send. */
+/** A recursion limit that guards against untrusted input. No valid configuration is this deep. */
 const depthMax = 32;
 
 /** Returns the reason to reject a member's handshake, or `undefined` to accept it. `own` is this node's handshake. */
@@ -38,12 +37,12 @@ export function rejectionOf(
   if (incompatible !== undefined) return incompatible;
   if (hello.clusterId !== self.clusterId) {
     return (
-      `cluster ids differ: ${quoted(hello.clusterId)} on ${caller}, ` +
+      `cluster IDs differ: ${quoted(hello.clusterId)} on ${caller}, ` +
       `${quoted(self.clusterId)} on ${quoted(self.nodeId)}`
     );
   }
   if (hello.nodeId === self.nodeId) {
-    return `${caller} is the id of the answering node too: two processes run with one node id`;
+    return `${caller} is also the ID of the responding node: two processes are running with the same node ID`;
   }
   if (!isMember(hello.nodeId)) {
     return `${caller} is not a member in the configuration of ${quoted(self.nodeId)}`;
@@ -59,7 +58,7 @@ export function rejectionOf(
   return undefined;
 }
 
-/** Returns a function that is true the first time it sees a text, for up to `textsMax` texts. Retries then log a rejection only once. */
+/** Returns a filter that passes each string once, for up to `textsMax` strings, so that retries don't flood the log. */
 export function firstOccurrences(textsMax: number): (text: string) => boolean {
   const seen = new Set<string>();
   return (text) => {
@@ -69,39 +68,36 @@ export function firstOccurrences(textsMax: number): (text: string) => boolean {
   };
 }
 
-/** The node that was dialled, and this node's own greeting. */
+/** The dialed node, and this node's own handshake. */
 export interface Dialled {
   readonly peer: string;
   readonly address: string;
   readonly own: Hello;
 }
 
-/**
- * Why a greeting has failed, according to the answer: the peer refuses, or it is not the node that was dialled. `undefined`: both
- * may talk.
- */
+/** Returns the reason that a handshake failed, such as a rejection or a response from the wrong node, or `undefined` on success. */
 export function rejectionIn(
   { accepted, refusal: rejection, self }: HelloReply,
   { peer, address, own }: Dialled,
 ): string | undefined {
-  if (!accepted) return rejection || 'refused without a reason';
-  if (self === undefined) return `the node at ${address} did not say who it is`;
+  if (!accepted) return rejection || 'rejected without a reason';
+  if (self === undefined) return `the node at ${address} did not identify itself`;
   if (self.nodeId !== peer) {
-    return `the node at ${address} is ${quoted(self.nodeId)}, not ${quoted(peer)}: check the address of both in the configuration`;
+    return `the node at ${address} is ${quoted(self.nodeId)}, not ${quoted(peer)}: check both addresses in the configuration`;
   }
-  // An earlier release knows less about what it cannot read.
+  // Check on this side too, because an older release may not detect that it's incompatible.
   return incompatibility(self, own);
 }
 
-/** One side of a comparison: a canonical JSON text and whose it is. */
+/** A node's configuration as canonical JSON. */
 export interface ConfigurationOf {
   readonly node: string;
   readonly configuration: string;
 }
 
 /**
- * The differences between two canonical configurations, as `path: value on node, value on node`: at most five, and then the
- * number of the others. Members of a list are compared by their `id` or `name`, so that one missing member is one difference.
+ * Lists up to five differences between two canonical configurations as `path: value on node, value on node`, and counts the rest.
+ * List elements are matched by `id` or `name`, so that one missing member is one difference.
  */
 export function configurationDifferences(one: ConfigurationOf, other: ConfigurationOf): readonly string[] {
   const found: string[] = [];
@@ -138,12 +134,12 @@ export function configurationDifferences(one: ConfigurationOf, other: Configurat
     return [`the configuration of ${quoted(unreadable)} is not JSON`];
   }
   walk('', a.value, b.value, 0);
-  if (found.length === 0) found.push('only the order or the spelling of equal values');
+  if (found.length === 0) found.push('the values are equal, but their order or formatting differs');
   if (more > 0) found.push(`and ${more} more`);
   return found;
 }
 
-/** Named parts of an object or a list. */
+/** Returns the children of an object or a list, by name. */
 function fieldsOf(value: unknown): Map<string, unknown> | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
   if (!Array.isArray(value)) return new Map(Object.entries(value));

@@ -1,4 +1,4 @@
-/** Asks which node listens at an address. */
+/** Identifies the node that listens at an address. */
 
 import type { Timers } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
@@ -39,7 +39,7 @@ function helloIn(frame: Uint8Array): Hello | undefined {
   try {
     return HeartbeatResponse.decode(frame).hello?.self;
   } catch {
-    // A program that is not a Kindred node listens at the address.
+    // The program at this address is not a Kindred node.
     return undefined;
   }
 }

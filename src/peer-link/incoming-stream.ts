@@ -1,6 +1,6 @@
 /**
- * One stream on which a peer calls this node. Gives each call to its handler, and sends the replies of one tick in one frame.
- * What it holds for the peer is limited. Above the limit it answers OVERLOADED instead of remembering more.
+ * Serves one peer's stream of calls. Dispatches each call to its handler, and batches the replies of one tick into one frame.
+ * Memory use per peer is limited, and calls above the limit get OVERLOADED.
  */
 
 import { MalformedError } from '../core/binary.ts';
@@ -33,15 +33,15 @@ import type {
   ServingLimits,
 } from './served-calls.ts';
 
-/** Refusals may make the waiting replies exceed `bytesInFlightMax`. A peer that causes this many times the limit is cut off. */
+/** Error replies can push the queued replies above `bytesInFlightMax`. At this multiple of the limit, the peer is disconnected. */
 const hardBoundFactor = 2;
 
-/** Whether a call is served whatever maps the two nodes have. */
+/** Returns true if the call is served even when the two nodes have different maps. */
 function isUnplaced({ call }: ReplicaCall): boolean {
   return call !== undefined && peerCalls[call.$case].unplaced === true;
 }
 
-/** When a frame came, and the number of the map by which its calls were placed. */
+/** A frame's arrival time, and the version of the map that placed its calls. */
 interface ReceivedFrame {
   /** In monotonic milliseconds, like `arrivedMs`. */
   readonly receivedMs: number;
@@ -50,7 +50,6 @@ interface ReceivedFrame {
   readonly placedBy: number;
 }
 
-/** What a stream needs from its server. */
 export interface StreamOwner {
   /** Checks the handshake in the first frame, and returns the reply. */
   handshake(hello: Hello | undefined): HelloReply;
@@ -76,7 +75,7 @@ export class IncomingStream {
   }>(({ id, bytes, reply }, error) =>
     this.#response(id, bytes, error === undefined ? reply : this.#failed(error)),
   );
-  /** Calls that wait until this node has the map by which they were placed. */
+  /** The number of calls that are waiting for this node to get the caller's map. */
   #awaitingMap = 0;
   #replies: ReplicaReply[] = [];
   #replySizes: number[] = [];
@@ -126,7 +125,7 @@ export class IncomingStream {
     try {
       request = ExchangeRequest.decode(bytes);
     } catch (error) {
-      this.#cutOff(`a frame that does not decode: ${(error as Error).message}`);
+      this.#cutOff(`a frame that cannot be decoded: ${(error as Error).message}`);
       return;
     }
     if (this.caller === undefined) {
@@ -154,7 +153,7 @@ export class IncomingStream {
     }
   }
 
-  /** The caller has a newer map, which this node must get first. */
+  /** Delays a call until this node has the caller's newer map. */
   #startLater(call: ReplicaCall, frame: ReceivedFrame): void {
     const { placedBy } = frame;
     const { env, layout, onNewerMap } = this.#deps;
@@ -165,7 +164,10 @@ export class IncomingStream {
       (held > 0 && held + bytes > this.#limits.bytesInFlightMax)
     ) {
       this.#counters.overloaded++;
-      this.#reply(call.id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, 'too many calls wait for a map'));
+      this.#reply(
+        call.id,
+        replicaError(ReplicaError_Kind.KIND_OVERLOADED, 'too many calls are waiting for a newer cluster map'),
+      );
       return;
     }
     if (placedBy > layout.newest) onNewerMap?.(this.caller?.nodeId ?? '');
@@ -203,7 +205,7 @@ export class IncomingStream {
 
   #wrongLayout(id: number, theirs: number): void {
     const ours = this.#deps.layout.newest;
-    const message = `placed by layout ${theirs}, this node is at ${ours}`;
+    const message = `the call uses map version ${theirs}, but this node has version ${ours}`;
     this.#reply(id, replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, message, ours));
   }
 
@@ -211,15 +213,16 @@ export class IncomingStream {
     if (call === undefined || this.#deps.handlers[call.$case] === undefined) {
       this.#reply(
         id,
-        replicaError(ReplicaError_Kind.KIND_INVALID, 'a kind of call that this node does not know'),
+        replicaError(ReplicaError_Kind.KIND_INVALID, 'this node does not support this kind of call'),
       );
       return;
     }
-    // If the caller has given up, another node may have made the write by now, and it must not count twice. Merging late is harmless.
+    // If the caller has timed out, another node may have coordinated the write, which must not be applied twice. A late merge is
+    // harmless.
     const isMade = peerCalls[call.$case].needsJoined;
     const deadlineMs = (isMade ? arrivedMs : receivedMs) + timeoutMs;
     const { env, handlers } = this.#deps;
-    // Earlier calls in the same frame may have taken long.
+    // Earlier calls in the same frame may have taken a long time.
     if (timeoutMs === 0 || env.clock.monotonicMs() >= deadlineMs) {
       this.#counters.expired++;
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_EXPIRED, `not started within ${timeoutMs} ms`));
@@ -229,13 +232,13 @@ export class IncomingStream {
     const held = this.#callBytesInFlight + this.#replyBytesWaiting;
     if (
       this.callsInFlight >= this.#limits.callsInFlightMax ||
-      // A single call may exceed the limit, or it could never be carried out.
+      // A single call may exceed the limit. Otherwise it could never run.
       (held > 0 && held + bytes > this.#limits.bytesInFlightMax) ||
-      // Rare path, safe: nothing was begun, and the peer is told so.
+      // Fault injection is safe here, because the call hasn't started and the reply says so.
       env.rarePath('replica-overloaded')
     ) {
       this.#counters.overloaded++;
-      const message = `${this.callsInFlight} calls and ${held} bytes of this peer are under way`;
+      const message = `this peer has ${this.callsInFlight} calls and ${held} bytes in flight`;
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, message));
       return;
     }
@@ -261,7 +264,7 @@ export class IncomingStream {
     } else this.#response(id, bytes, response);
   }
 
-  /** Ends a call with this many bytes. */
+  /** Completes a call whose request had the size `bytes`. */
   #response(id: number, bytes: number, response: PeerResponse): void {
     if ('after' in response) {
       this.#waiting.add(response.after, { id, bytes, reply: response.reply });
@@ -278,33 +281,37 @@ export class IncomingStream {
     if (error instanceof MalformedError) return replicaError(ReplicaError_Kind.KIND_INVALID, error.message);
     if (error instanceof WrongLayoutError) {
       const { newest } = this.#deps.layout;
-      return replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, 'the map has changed meanwhile', newest);
+      return replicaError(
+        ReplicaError_Kind.KIND_WRONG_LAYOUT,
+        'the cluster map changed during the call',
+        newest,
+      );
     }
     this.#onUnexpected(error);
     return replicaError(
       ReplicaError_Kind.KIND_STORAGE_FAILED,
-      'unexpected error, see the log of the replica',
+      'unexpected error; see the log of the replica',
     );
   }
 
   #reply(id: number, result: ReplyBody): void {
-    // The stream is gone, and the peer already counts the call as lost.
+    // The stream is closed, and the peer already considers the call lost.
     if (this.#ended) return;
     let reply = result;
     let bytes = replyBytes(reply);
     const waiting = this.#replyBytesWaiting;
-    // A frame above the network's limit would break the stream, and every other call under way on it would be lost.
+    // A frame above the network's limit would break the stream and lose every other call in flight on it.
     if (bytes > this.#limits.replyBytesMax) {
-      const message = `the answer has ${bytes} bytes, a peer is sent at most ${this.#limits.replyBytesMax}`;
+      const message = `the reply is ${bytes} bytes, but the limit for a peer is ${this.#limits.replyBytesMax}`;
       reply = replicaError(ReplicaError_Kind.KIND_INVALID, message);
       bytes = replyBytes(reply);
     }
-    // Small calls can ask for large records. Only a read may be refused after it was carried out, because it changed nothing.
+    // Small calls can request large records. Only a read may be rejected after it has run, because it changed nothing.
     if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
       this.#counters.overloaded++;
       reply = replicaError(
         ReplicaError_Kind.KIND_OVERLOADED,
-        `${waiting} bytes of replies to this peer wait`,
+        `${waiting} bytes of replies are queued for this peer`,
       );
       bytes = replyBytes(reply);
     }
@@ -312,7 +319,7 @@ export class IncomingStream {
     this.#replySizes.push(bytes);
     this.#replyBytesWaiting += bytes;
     if (this.#replyBytesWaiting > this.#limits.bytesInFlightMax * hardBoundFactor) {
-      this.#cutOff(`calls without taking the replies: ${this.#replyBytesWaiting} bytes wait`);
+      this.#cutOff(`calls without reading the replies: ${this.#replyBytesWaiting} bytes are queued`);
       return;
     }
     if (this.#flushPlanned || !this.#writable) return;
@@ -337,7 +344,7 @@ export class IncomingStream {
       ) {
         frameBytes += sizes[taken]!;
         taken++;
-        // Rare path, safe: replies are matched by id, whatever frame they are in.
+        // Fault injection is safe here, because replies are matched by ID regardless of their frame.
         if (this.#deps.env.rarePath('peer-replies-cut-short')) break;
       }
       this.#replyBytesWaiting -= frameBytes;

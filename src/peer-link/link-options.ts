@@ -2,38 +2,29 @@
 
 import type { DialerOptions, DialTarget } from './dialer.ts';
 
-/** The destination of a link, its time limits, and its maximum sizes. */
 export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloTimeoutMs'> {
-  /** Default `data`. `background`: for calls that no client waits for. */
+  /** Default `data`. Use `background` for calls that no client waits for. */
   readonly channel?: 'data' | 'background';
-  /** Longest wait before the first reconnection. Default 100 ms. */
+  /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;
-  /**
-   * Longest wait before later reconnections. Default 5 s. A longer wait costs time after a peer returns, and a shorter one causes
-   * more attempts.
-   */
+  /** The maximum delay before later attempts. Default 5 s. A longer delay means fewer attempts but slower recovery. */
   readonly backoffMsMax?: number;
-  /** After a refused greeting, the next attempt comes within half to all of this time. Default 5 s. */
+  /** After a rejected handshake, the next attempt is delayed by 50% to 100% of this time. Default 5 s. */
   readonly rejectedRetryMs?: number;
   /**
-   * If calls wait and nothing has arrived for this long, the connection is given up. Default 5 s. Keepalive pings show that the
-   * connection lives, but not that this stream does.
+   * The connection is closed if calls are pending and nothing arrives for this long. Default 5 s. Keepalive pings show only that
+   * the connection is alive, not that this stream is.
    */
   readonly silentMsMax?: number;
-  /**
-   * The maximum size of calls that wait for the stream. Default 16 MiB. Above that, calls end as `not-sent` with `queue-full`.
-   */
+  /** The maximum total size of queued calls. Default 16 MiB. Further calls end as `not-sent` with `queue-full`. */
   readonly queueBytesMax?: number;
-  /**
-   * The most calls that are queued or wait for their reply. Default 16,384. Above that, calls end as `not-sent` with
-   * `queue-full`.
-   */
+  /** The maximum number of queued and sent calls. Default 16,384. Further calls end as `not-sent` with `queue-full`. */
   readonly callsInFlightMax?: number;
-  /** A frame ends when it reaches this size. Default 256 KiB. Larger frames would delay small calls behind them. */
+  /** The target size of a frame. Default 256 KiB. Larger frames would delay the small calls behind them. */
   readonly frameBytesMax?: number;
-  /** Largest single call. Default 12 MiB; must stay below the network's largest frame. */
+  /** The maximum size of one call. Default 12 MiB. Must stay below the network's frame limit. */
   readonly callBytesMax?: number;
-  /** How late a time-out may be noticed. Default 10 ms. */
+  /** How often deadlines are checked. Default 10 ms. */
   readonly deadlineStepMs?: number;
 }
 

@@ -185,7 +185,7 @@ const reply: fc.Arbitrary<ReplicaReply> = fc.record({
   reply: fc.option(replyBody, { nil: undefined, freq: 20 }),
 });
 
-test('calls have the bytes that the generated encoder gives', () => {
+test('encoded calls match the generated encoder', () => {
   fc.assert(
     fc.property(id, fc.array(call, { maxLength: 8 }), (layoutVersion, calls) => {
       const expected = ExchangeRequest.encode({ layoutVersion, calls, hello: undefined }).finish();
@@ -195,7 +195,7 @@ test('calls have the bytes that the generated encoder gives', () => {
   );
 });
 
-test('replies have the bytes that the generated encoder gives', () => {
+test('encoded replies match the generated encoder', () => {
   fc.assert(
     fc.property(fc.array(reply, { maxLength: 8 }), (replies) => {
       const expected = ExchangeResponse.encode({ replies, hello: undefined }).finish();
@@ -205,7 +205,7 @@ test('replies have the bytes that the generated encoder gives', () => {
   );
 });
 
-test('a number that does not fit is a mistake, not another number', () => {
+test('throws on an out-of-range number instead of encoding a wrong value', () => {
   expect(() => encodeCalls(2 ** 53, [])).toThrow('assertion failed');
   expect(() => encodeCalls(1.5, [])).toThrow('assertion failed');
   expect(() => encodeCalls(-1, [])).toThrow('assertion failed');
@@ -214,7 +214,7 @@ test('a number that does not fit is a mistake, not another number', () => {
 const greatest = Number.MAX_SAFE_INTEGER;
 const key = new Uint8Array(1_200);
 
-test('the size of a call is never underestimated, and at most by 64 bytes overestimated', () => {
+test('the size of a call is never underestimated, and overestimated by at most 64 bytes', () => {
   const calls: CallBody[] = [
     { $case: 'read', value: { key, digestOnly: true } },
     { $case: 'read', value: { key: new Uint8Array(0), digestOnly: false } },

@@ -1,13 +1,13 @@
 /**
- * All calls between nodes in one table: what each asks and answers, the maximum sizes, on which channel it may be sent, and which
- * nodes may answer it. The encoder, the sending side (`peer-link.ts`) and the answering side (`peer-server.ts`) use this table.
+ * The table of all calls between nodes, with their replies, maximum sizes, allowed channels and preconditions. It drives the
+ * encoder, the sending side (`peer-link.ts`) and the serving side (`peer-server.ts`).
  *
  * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add an entry here, and add a handler in the `*-calls.ts` file
  * of its service.
  *
- * Frames are written in one pass into one allocation, from the last byte to the first, because the length of a message comes
- * before its content. The generated encoder builds each nested message in an array of its own and copies it into the next. For a
- * record of 10 KiB these were four copies and four arrays for the garbage collector, and a third of a sending node's time.
+ * Frames are written backward, in one pass into one buffer. The generated encoder instead builds each nested message in its own
+ * array and copies it into the parent. For a 10 KiB record, that takes four copies, four allocations and a third of the sender's
+ * time.
  */
 
 import {
@@ -37,35 +37,32 @@ import {
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
-/** What a node is asked, without the envelope. */
 export type CallBody = NonNullable<ReplicaCall['call']>;
-/** What a node answers, without the envelope. */
 export type ReplyBody = NonNullable<ReplicaReply['reply']>;
-/** The name of a call: its field in `ReplicaCall`. */
+/** The name of a call's field in `ReplicaCall`. */
 export type CallName = CallBody['$case'];
-/** The message of one call. */
+/** The request message of a call. */
 export type CallOf<Name extends CallName> = Extract<CallBody, { readonly $case: Name }>['value'];
 
-/** Why a call was not sent. The peer certainly did not carry it out. */
+/** The reason that a call was not sent. The peer definitely did not execute it. */
 export type NotSentReason =
-  | 'not-connected' // no stream, or the one there was broke while the call was queued
-  | 'queue-full' // too many calls or bytes wait already
-  | 'too-large' // above the largest frame
-  | 'closed'; // the link was closed by this node
+  | 'not-connected' // There was no stream, or it broke while the call was queued.
+  | 'queue-full' // Too many calls or bytes are already queued.
+  | 'too-large' // The call exceeds the frame limit.
+  | 'closed'; // This node closed the link.
 
-/** Why it is not known whether a sent call was carried out. */
+/** The reason that the outcome of a sent call is unknown. */
 export type LostReason =
-  | 'reset' // the stream broke before the reply
-  | 'malformed' // the peer sent what makes no sense
-  | 'closed'; // the link was closed by this node
+  | 'reset' // The stream broke before the reply arrived.
+  | 'malformed' // The peer sent an invalid frame or reply.
+  | 'closed'; // This node closed the link.
 
-/** How a call ended. */
 export type CallOutcome =
   | { readonly kind: 'reply'; readonly reply: ReplyBody }
   | { readonly kind: 'not-sent'; readonly reason: NotSentReason }
-  /** Sent, but nobody knows whether it was carried out. */
+  /** The call was sent, and may or may not have been executed. */
   | { readonly kind: 'lost'; readonly reason: LostReason }
-  /** There was no reply in time. `sent` false: the call was certainly not carried out. */
+  /** No reply arrived in time. If `sent` is false, the call definitely was not executed. */
   | { readonly kind: 'timed-out'; readonly sent: boolean };
 
 /** The name of the reply to each call. */
@@ -108,32 +105,30 @@ export type ReplyTo<Name extends CallName> = Extract<
   { readonly $case: ReplyNames[Name] }
 >['value'];
 
-/** How a message is written into a frame. */
+/** The encoder of one message type. */
 interface Message<Value> {
-  /** Its number in the `oneof` of `ReplicaCall` or `ReplicaReply`. */
+  /** The field number in the `oneof` of `ReplicaCall` or `ReplicaReply`. */
   readonly field: number;
-  /** The maximum encoded size in bytes. It has to be cheap to compute, because queues are limited and frames are cut by it. */
+  /** Returns an upper bound on the encoded size. Must be cheap, because queue limits and frame splitting use it. */
   readonly bytesMax: (value: Value) => number;
-  /** Writes its fields, the last one first. */
+  /** Writes the fields in reverse order. */
   readonly write: (frame: FrameWriter, value: Value) => void;
 }
 
-/** One call between nodes. */
 interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
-  /** The normal reply. */
+  /** The reply on success. */
   readonly reply: { readonly name: ReplyNames[Name] } & Message<ReplyTo<Name>>;
-  /** No client waits for the call, and it may only be sent on the background channel. */
+  /** True if the call may be sent only on the background channel, because no client waits for it. */
   readonly background: boolean;
-  /** The call names no key, and is served whatever maps the two nodes have. */
+  /** True if the call has no key, so it's served even when the two nodes have different maps. */
   readonly unplaced?: true;
-  /** Only a node that has joined may answer, because the call makes a dot or stores a time mark. */
+  /** True if only a node that has joined may serve the call, because it assigns a dot or stores a watermark. */
   readonly needsJoined: boolean;
 }
 
-/** Id, timeout, tags and lengths around one call or reply. */
+/** The overhead of the ID, timeout, tags and lengths for one call or reply. */
 export const envelopeBytes = 48;
 
-/** The calls, by name. */
 export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   read: {
     field: 3,
@@ -204,7 +199,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   keepHint: {
     field: 7,
-    // A character is at most three bytes of UTF-8 per UTF-16 unit.
+    // A UTF-16 code unit takes at most three bytes in UTF-8.
     bytesMax: ({ target, key, record }) => target.length * 3 + key.byteLength + record.byteLength,
     write: (frame, { target, key, record, targetMark }) => {
       frame.fixed(4, targetMark);
@@ -356,7 +351,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       },
     },
     background: false,
-    // An earlier state of the node's store would have forgotten its promises.
+    // A store that was rolled back would have forgotten its promises.
     needsJoined: true,
   },
   leadKey: {
@@ -434,36 +429,33 @@ const failure: Message<ReplicaError> = {
   write: encodedBy(ReplicaError),
 };
 
-/** Replies by name. An error may answer any call. */
+/** The reply encoders by name. Any call may return an error. */
 const replies: { [name: string]: Message<unknown> } = { error: failure as Message<unknown> };
 for (const { reply } of Object.values(peerCalls)) replies[reply.name] = reply as Message<unknown>;
 
-/** A failed call as a reply. */
 export function replicaError(kind: ReplicaError_Kind, message: string, layoutVersion = 0): ReplyBody {
   return { $case: 'error', value: { kind, message, layoutVersion } };
 }
 
-/** The maximum encoded size of a call in bytes, too high by a few bytes. */
+/** Returns a slight overestimate of a call's encoded size. */
 export function callBytes(call: CallBody): number {
   return envelopeBytes + messageOf(call).bytesMax(call.value);
 }
 
-/** The maximum encoded size of a reply in bytes, too high by a few bytes. */
+/** Returns a slight overestimate of a reply's encoded size. */
 export function replyBytes(reply: ReplyBody): number {
   return envelopeBytes + replyMessageOf(reply).bytesMax(reply.value);
 }
 
-/** How a call goes into a frame. */
 export function messageOf(call: CallBody): Message<CallBody['value']> {
   return peerCalls[call.$case] as Message<CallBody['value']>;
 }
 
-/** How a reply goes into a frame. */
 export function replyMessageOf(reply: ReplyBody): Message<unknown> {
   return replies[reply.$case] as Message<unknown>;
 }
 
-/** For rare or small messages, which may be copied once more. */
+/** Uses the generated encoder, whose extra copy is acceptable for rare or small messages. */
 function encodedBy<Value>(codec: {
   encode(value: Value): { finish(): Uint8Array };
 }): (frame: FrameWriter, value: Value) => void {

@@ -1,8 +1,8 @@
 /**
- * The outgoing side of the data channel to one peer: it takes calls and returns outcomes. All calls that are queued in one tick
- * share a frame. Every call ends with exactly one outcome, which says whether the peer may have carried it out.
+ * The outgoing side of the data channel to one peer. All calls that are queued in one tick share a frame. Every call ends with
+ * exactly one outcome, which says whether the peer may have executed it.
  *
- * The link sends no call twice. A call that was under way when the stream broke is `lost`, and the caller decides what to do.
+ * The link never retries. A call that is in flight when the stream breaks ends as `lost`, and the caller decides what to do.
  */
 
 import { assert } from '../core/assert.ts';
@@ -53,33 +53,31 @@ type LinkCounter =
   | 'timedOut'
   | 'unknownReplies';
 
-/** Whether calls can be sent. */
 export type LinkState =
   | { readonly kind: 'connected'; readonly peer: Hello }
   | { readonly kind: 'disconnected'; readonly reason: DisconnectReason; readonly message: string };
 
 interface Call {
   readonly id: number;
-  /** The time that is left when the call is sent. */
+  /** The time remaining when the call is sent. */
   timeoutMs: number;
-  /** `undefined` once the call is sent, because a peer may take long, and the content is not needed any more. */
+  /** Cleared once the call is sent, so that a slow peer doesn't keep the payload in memory. */
   call: CallBody | undefined;
   readonly isRead: boolean;
   readonly bytes: number;
   readonly startedMs: number;
   readonly deadlineMs: number;
-  /** The number of the cluster map by which its key was placed. */
+  /** The version of the cluster map that placed the key. */
   readonly placedBy: number;
   readonly callback: (outcome: CallOutcome) => void;
   state: 'queued' | 'sent' | 'ended';
 }
 
-/** If a deadline timer fires this much too late, this process has stood still. */
+/** A deadline timer that fires this late means that this process stalled. */
 const standstillMs = 1_000;
 /** ReplicaCall.timeout_ms is a uint32. */
 const timeoutMsMax = 0xffff_ffff;
 
-/** Calls to one peer. */
 export class PeerLink {
   /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
   readonly counters: Record<LinkCounter, number> = {
@@ -103,7 +101,7 @@ export class PeerLink {
   #dialedMs = 0;
   /** How long the last successful attempt took to connect and complete the handshake. */
   #handshakeMs: number | undefined;
-  /** The calls that are queued or sent, by id, the oldest first. */
+  /** The queued and sent calls by ID, oldest first. */
   readonly #calls = new RenewedMap<number, Call>();
   #queue: Call[] = [];
   #queuedBytes = 0;
@@ -112,9 +110,9 @@ export class PeerLink {
   #failed: { readonly callback: (outcome: CallOutcome) => void; readonly outcome: CallOutcome }[] = [];
   #deadlineTimer: Timer | undefined;
   readonly #silence: PeerSilence;
-  /** When deadlines were last checked. */
+  /** The time of the last deadline check. */
   #watchedMs = 0;
-  /** No deadline comes before this. */
+  /** A lower bound on the deadlines of all pending calls. */
   #earliestDeadlineMs = Number.POSITIVE_INFINITY;
 
   constructor(deps: PeerLinkDependencies, options: PeerLinkOptions) {
@@ -145,12 +143,12 @@ export class PeerLink {
     );
   }
 
-  /** Begins to connect, and goes on trying until `close`. */
+  /** Starts connecting, and keeps retrying until `close` is called. */
   start(): void {
     this.#dialer.start();
   }
 
-  /** Ends the link. At the end of this tick, queued calls end as `not-sent` and sent calls as `lost`. */
+  /** Closes the link. At the end of this tick, queued calls end as `not-sent` and sent calls as `lost`. */
   close(): void {
     if (this.#dialer.isClosed) return;
     const wasConnected = this.connected;
@@ -163,10 +161,7 @@ export class PeerLink {
     this.#tell({ kind: 'disconnected', reason: 'closed', message: 'closed by this node' });
   }
 
-  /**
-   * The caller knows that the peer is reachable, so the next attempt comes after the shortest pause. Has no effect while
-   * connected.
-   */
+  /** Shortens the wait for the next connection attempt, because the peer is known to be reachable. Does nothing while connected. */
   redial(): void {
     this.#dialer.redial();
   }
@@ -177,45 +172,40 @@ export class PeerLink {
     if (rejection !== undefined) this.#dialer.disconnect({ reason: 'refused', message: rejection });
   }
 
-  /** Whether calls can be sent now. */
   get connected(): boolean {
     return this.#dialer.peer !== undefined;
   }
 
-  /** The process that answered at the last connection, while connected. */
+  /** The handshake of the connected process, or `undefined` while disconnected. */
   get peer(): Hello | undefined {
     return this.#dialer.peer;
   }
 
-  /** Calls queued or waiting for their reply. */
+  /** The number of calls that are queued or waiting for a reply. */
   get callsInFlight(): number {
     return this.#calls.size;
   }
 
-  /**
-   * The smoothed milliseconds from a read to its reply. Before the first read: those of the greeting. `undefined` before any
-   * connection.
-   */
+  /** The smoothed read latency, or the handshake latency before the first read. `undefined` before the first connection. */
   get latencyMs(): number | undefined {
     return this.#latency.smoothedMs ?? this.#handshakeMs;
   }
 
-  /** The milliseconds that 95 % of the recent reads did not exceed. Used for hedging. `undefined`: too few are known. */
+  /** The 95th percentile of recent read latencies, which is used for hedging. `undefined` if there are too few samples. */
   get latencyMsP95(): number | undefined {
     return this.#latency.percentile(0.95, this.#env.clock.monotonicMs());
   }
 
-  /** Called on every change between connected and not. */
   onStateChange(listener: (state: LinkState) => void): void {
     this.#stateListeners.push(listener);
   }
 
   /**
-   * Sends a call together with all others that are queued in this tick. `callback` is called exactly once, and never before this
-   * returns. The bytes in `body` must not change until then. Without a connection the call fails at the end of this tick, because
-   * a caller that can ask other replicas should not wait.
+   * Sends a call, batched with the other calls of this tick. `callback` is called exactly once, and never synchronously. The bytes
+   * in `body` must not change until then. Without a connection, the call fails at the end of this tick, so that the caller can try
+   * other replicas without waiting.
    *
-   * `placedBy`: the number of the cluster map by which the key was placed. A peer that serves by another map does nothing.
+   * `placedBy` is the version of the cluster map that placed the key. A peer that uses a different map doesn't execute the call.
    */
   call(
     body: CallBody,
@@ -223,10 +213,10 @@ export class PeerLink {
     callback: (outcome: CallOutcome) => void,
     placedBy: number = this.#deps.layoutVersion(),
   ): void {
-    assert(timeoutMs >= 0, 'a call has a timeout in milliseconds');
+    assert(timeoutMs >= 0, 'the timeout of a call must not be negative');
     assert(
       this.#options.channel === 'background' || !peerCalls[body.$case].background,
-      'work that no client waits for travels on the background channel',
+      'background calls must use the background channel',
     );
     const bytes = callBytes(body);
     const rejection = this.#rejectionOf(bytes);
@@ -261,12 +251,12 @@ export class PeerLink {
     if (!this.connected) return this.#dialer.isClosed ? 'closed' : 'not-connected';
     if (bytes > this.#options.callBytesMax) return 'too-large';
     if (this.#calls.size >= this.#options.callsInFlightMax) return 'queue-full';
-    // A single call may exceed the limit, or it could never be sent.
+    // A single call may exceed the limit. Otherwise it could never be sent.
     if (this.#queuedBytes > 0 && this.#queuedBytes + bytes > this.#options.queueBytesMax) return 'queue-full';
     return undefined;
   }
 
-  /** Callbacks are called by the event loop, never inside `call`, because the caller is still sending to the other replicas. */
+  /** Defers the callback to the end of the tick, because the caller of `call` is still sending to the other replicas. */
   #fail(callback: (outcome: CallOutcome) => void, outcome: CallOutcome): void {
     this.#failed.push({ callback, outcome });
     if (this.#failed.length > 1) return;
@@ -287,7 +277,7 @@ export class PeerLink {
       this.#flush();
     };
     this.#env.timers.endOfTick(() => {
-      // Rare path, safe: every caller waits for a round trip anyway, and the order of the queue stays.
+      // Fault injection is safe here, because callers wait for a round trip anyway and the queue keeps its order.
       if (this.#env.rarePath('peer-flush-late')) this.#env.timers.endOfTick(flush);
       else flush();
     });
@@ -306,10 +296,10 @@ export class PeerLink {
       for (; taken < queue.length; taken++) {
         const call = queue[taken]!;
         if (call.state !== 'queued') continue;
-        // Rare path, safe: calls are matched by id, whatever frame they are in.
+        // Fault injection is safe here, because calls are matched by ID regardless of their frame.
         const full =
           frameBytes + call.bytes > this.#options.frameBytesMax || this.#env.rarePath('peer-frame-cut-short');
-        // A frame names one map for all its calls.
+        // All calls in a frame share one map version.
         if (calls.length > 0 && (full || call.placedBy !== placedBy)) break;
         placedBy = call.placedBy;
         frameBytes += call.bytes;
@@ -339,7 +329,7 @@ export class PeerLink {
     return response;
   }
 
-  /** Ends the calls that were answered. */
+  /** Completes the calls that these replies belong to. */
   #end(replies: readonly ReplicaReply[]): void {
     const nowMs = this.#env.clock.monotonicMs();
     this.#silence.heard(nowMs, this.#calls.size > 0);
@@ -352,7 +342,7 @@ export class PeerLink {
       this.#calls.delete(id);
       call.state = 'ended';
       if (reply === undefined) {
-        // This release does not know the kind of reply. The peer did something, but nobody can tell what.
+        // This release doesn't recognize the reply type, so the outcome is unknown.
         call.callback({ kind: 'lost', reason: 'malformed' });
         continue;
       }
@@ -377,7 +367,7 @@ export class PeerLink {
 
   #expire(): void {
     const nowMs = this.#env.clock.monotonicMs();
-    // Most checks end here, because calls usually end long before their deadlines.
+    // Most checks return here, because calls usually complete long before their deadlines.
     if (nowMs < this.#earliestDeadlineMs) return;
     const expired: Call[] = [];
     let earliestMs = Number.POSITIVE_INFINITY;
@@ -397,7 +387,7 @@ export class PeerLink {
       this.#calls.delete(call.id);
       return wasSent;
     });
-    // Otherwise ended calls would pile up behind a stream that takes nothing.
+    // Otherwise, expired calls would pile up behind a blocked stream.
     if (dequeued) this.#queue = this.#queue.filter((call) => call.state === 'queued');
     this.counters.timedOut += expired.length;
     expired.forEach((call, index) => {
@@ -412,10 +402,10 @@ export class PeerLink {
     const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, stoodStill });
     if (verdict.kind === 'probe') {
       const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
-      // The result does not matter, because any answer ends the silence.
+      // The result doesn't matter, because any reply ends the silence.
       this.call({ $case: 'find', value: nothing }, this.#options.silentMsMax, () => {});
     } else if (verdict.kind === 'silent') {
-      const message = `${this.#dialer.address} has answered nothing for ${Math.round(verdict.silentMs)} ms`;
+      const message = `no response from ${this.#dialer.address} for ${Math.round(verdict.silentMs)} ms`;
       this.#dialer.disconnect({ reason: 'silent', message });
     }
   }
@@ -437,7 +427,7 @@ export class PeerLink {
       if (this.#isNewRejection(message)) this.#deps.onRejected?.(message);
     }
     this.#silence.heard(this.#env.clock.monotonicMs(), false);
-    // The state changes first, because a coordinator that learns of a lost call must not choose this peer again.
+    // Report the state change first, so that a coordinator that learns of a lost call doesn't choose this peer again.
     this.#tell({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
     // The peer may have rejected this node because a newer map doesn't list it.
@@ -468,7 +458,7 @@ export class PeerLink {
   }
 }
 
-/** At least 1, because 0 would tell the peer that the deadline has passed. That is for the link's own timer to decide. */
+/** Returns at least 1, because the peer would treat 0 as expired. Only the link's own timer decides that. */
 function remainingMs(call: Call, nowMs: number): number {
   return Math.max(1, Math.min(timeoutMsMax, Math.floor(call.deadlineMs - nowMs)));
 }

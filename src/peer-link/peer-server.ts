@@ -1,8 +1,6 @@
 /**
- * The accepting side of the data and background channels. `incoming-stream.ts` serves the calls on each stream.
- *
- * A node has one stream to a server. A second stream replaces the first, which is left over from a broken connection or from the
- * process before a restart.
+ * The accepting side of the data and background channels. `incoming-stream.ts` serves the calls on each stream. Each peer has one
+ * stream per server. A new stream replaces the old one, which is left over from a broken connection or a previous process.
  */
 
 import { isSameProcess, startedBefore } from '../core/membership/store-process.ts';
@@ -118,22 +116,21 @@ export class PeerServer {
     const connected = this.#byNode.get(caller.nodeId)?.caller;
     if (connected === undefined || !this.#isOlder(caller, connected)) return undefined;
     return {
-      refusal: `a newer process of ${caller.nodeId} is connected: two processes run with one node id`,
+      refusal: `a newer process of ${caller.nodeId} is connected: two processes are running with the same node ID`,
     };
   }
 
-  /** If nothing shows which process is older, the latest connection counts. */
+  /** Returns true if the caller must yield to the connected process. If their order is unknown, the latest connection wins. */
   #isOlder(hello: Hello, connected: Hello): boolean {
     const { nodeId } = hello;
     const responding = this.#deps.responding?.(nodeId);
     const responses = responding !== undefined && isSameProcess(hello, responding);
     const displaced = this.#displaced.get(nodeId);
-    // Two living processes would replace each other for ever.
+    // Otherwise, two live processes would keep replacing each other.
     if (displaced !== undefined && isSameProcess(hello, displaced) && !responses) return true;
     if (!startedBefore(hello, connected)) return false;
-    // The order of two processes is certain only if they use the same store. With two stores, the clock of a machine with an
-    // emptied disk may have been set back, or the old disk may be in use again. Then the process that answers at the address
-    // counts.
+    // The order is certain only if both processes use the same store. With two stores, the clock may have moved back after the disk
+    // was emptied, or the old disk may be in use again. In that case, the process that responds at the address wins.
     if (!responses || hello.replicaId === connected.replicaId) return true;
     this.#displaced.set(nodeId, connected);
     return false;

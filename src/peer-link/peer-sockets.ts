@@ -1,7 +1,4 @@
-/**
- * The connections on which the links between nodes are built. They can be replaced, for example by TLS, without changes above
- * them.
- */
+/** The sockets that peer links use. Another transport, such as TLS, can replace them without changes to the layers above. */
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
@@ -13,13 +10,11 @@ export interface PeerAddress {
 }
 
 export interface PeerSockets {
-  /** Begins to connect. What is written before that succeeds is sent afterwards. */
+  /** Starts connecting. Data that is written before the connection succeeds is buffered. */
   connect(address: PeerAddress): Socket;
-  /** `accept` is called for each connection that can be used. If it has a `problem`, only that may be sent on it. */
+  /** Calls `accept` for each usable connection. If there is a `problem`, only that error may be sent on the connection. */
   createServer(accept: (socket: Socket, problem?: string) => void): Server;
-  /**
-   * Why the other end of an accepted connection cannot be the node `id`, according to its certificate. `undefined`: it can be.
-   */
+  /** Returns the reason that an accepted connection's certificate rules out the node `id`, if it does. */
   impostor?(socket: Socket, id: string): string | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** Two nodes that find each other over TLS, or do not, and what they say then. */
+/** Tests TLS connections between two nodes, and the error messages when they fail. */
 
 import { afterEach, beforeAll, expect, test } from 'vitest';
 import {
@@ -23,7 +23,7 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
 
-/** `off`: plain text, as nodes without certificates speak it. */
+/** `off` means plaintext, as used by nodes without certificates. */
 async function networkOf(options: SecureTestSocketsOptions | 'off'): Promise<GrpcNetwork> {
   const made = options === 'off' ? undefined : await secureTestSockets({ authority, ...options });
   const network = new GrpcNetwork({ env: systemEnv(), sockets: made?.sockets }, { closeGraceMs: 100 });
@@ -34,7 +34,9 @@ async function networkOf(options: SecureTestSocketsOptions | 'off'): Promise<Grp
   return network;
 }
 
-/** What becomes of a frame that one node sends to the other: the stream that it came on, or why it did not come. */
+/**
+ * Sends a frame from one node to the other. Resolves to the stream that delivered it, or to the reason that it wasn't delivered.
+ */
 async function meet(
   dialling: SecureTestSocketsOptions | 'off',
   responding: SecureTestSocketsOptions | 'off',
@@ -51,7 +53,7 @@ async function meet(
   return await met.promise;
 }
 
-test('both sides prove which node they are', async () => {
+test('both sides authenticate as their nodes', async () => {
   const stream = (await meet({ dials: 'n2' }, { own: n2 })) as FrameStream;
   expect(stream.impostor?.('n1')).toBeUndefined();
   expect(stream.impostor?.('n3')).toMatch(
@@ -61,7 +63,7 @@ test('both sides prove which node they are', async () => {
 
 const steps = ['off', { peers: 'optional' }, { peers: 'preferred' }, { peers: 'required' }] as const;
 
-test('a cluster moves to TLS in steps, each of which works with the one before', async () => {
+test('a cluster migrates to TLS in steps, each compatible with the previous one', async () => {
   for (const [index, step] of steps.entries()) {
     for (const other of steps.slice(Math.max(0, index - 1), index + 1)) {
       expect(await meet(step, other)).toBeTypeOf('object');
@@ -70,14 +72,14 @@ test('a cluster moves to TLS in steps, each of which works with the one before',
   }
 });
 
-test('a step that was left out is named', async () => {
+test('the error identifies a skipped migration step', async () => {
   expect(await meet('off', { peers: 'required' })).toMatch(
     /this port takes TLS only, and the connection is plain text: set tls\.peers/,
   );
   expect(await meet({ peers: 'required' }, 'off')).toMatch(/the port speaks plain text, and not TLS/);
 });
 
-test('whoever is no node of the cluster does not come in, and the message says why', async () => {
+test('rejects a caller that is not a node of the cluster, and explains why', async () => {
   const client = await authority.issue('client', 'alice');
   const stranger = await TestAuthority.create();
   const expired = await authority.issue('node', 'n1', { from: -10, until: -1 });

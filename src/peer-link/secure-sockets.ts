@@ -1,7 +1,4 @@
-/**
- * TLS for the links between nodes. Both sides show a certificate that names the node and was issued by an authority of the
- * cluster.
- */
+/** Mutual TLS for peer links. Each side presents a certificate that names its node and is issued by one of the cluster's CAs. */
 
 import { createServer, isIP } from 'node:net';
 import { connect } from 'node:tls';
@@ -15,13 +12,13 @@ import { type PeerAddress, type PeerSockets, tcpSockets } from './peer-sockets.t
 export interface SecureSocketsDependencies {
   readonly certificates: Certificates;
   readonly gate: Pick<Gate, 'admit'>;
-  /** The member with this address. `undefined`: not known yet. */
+  /** Returns the member at this address, or `undefined` if it isn't known yet. */
   readonly nodeAt: (address: PeerAddress) => string | undefined;
 }
 
 export interface SecureSocketsOptions {
   readonly names: NodeNameOptions;
-  /** Whether this node uses TLS when it connects to others. The gate decides about incoming connections. */
+  /** True if outgoing connections use TLS. The gate controls incoming connections. */
   readonly connectsSecurely: boolean;
 }
 
@@ -35,10 +32,10 @@ export function secureSockets(
       ...certificates.current.context,
       host,
       port,
-      // RFC 6066 does not allow addresses here.
+      // RFC 6066 doesn't allow IP addresses here.
       servername: isIP(host) === 0 ? host : '',
       ALPNProtocols: ['h2'],
-      // The name of the node counts, and not that of the host, because a client may run on the same host.
+      // Verify the node name instead of the host name, because a client may run on the same host.
       checkServerIdentity: (_host, { subject, subjectaltname }) => {
         const caller = callerOf(String(subject?.CN ?? ''), subjectaltname);
         const problem = impostorProblem(caller, nodeAt(address), names);
@@ -56,7 +53,7 @@ export function secureSockets(
       }),
     impostor(socket, id) {
       const caller = callerAt({ socket });
-      // A connection in plain text that the gate has let in.
+      // There is no caller if the gate admitted a plaintext connection.
       return caller === undefined ? undefined : impostorProblem(caller, id, names);
     },
   };

@@ -1,38 +1,37 @@
-/** The handlers for calls of peers, what they are told about a call, and the limits of what a node holds for its peers. */
+/** The types for serving peer calls: handlers, call contexts and limits. */
 
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
 import type { BatchedCallName, CallName, CallOf, OriginalCallName, ReplyBody } from './peer-calls.ts';
 
-/** What is known of a call besides its content. */
 export interface CallContext {
-  /** Node id of the caller. */
+  /** The caller's node ID. */
   readonly node: string;
-  /** Monotonic milliseconds after which nobody waits for the reply any more. */
+  /** The monotonic time at which the caller stops waiting for the reply. */
   readonly deadlineMs: number;
-  /** The number of the cluster map by which the key was placed. This node served by that map when the call began. */
+  /** The version of the cluster map that placed the key. This node was serving that map when the call started. */
   readonly placedBy: number;
 }
 
-/** The parts of the cluster map that calls need. `ClusterLayout` in production. */
+/** The part of `ClusterLayout` that serving calls requires. */
 export interface ServedLayout {
-  /** Only calls that were placed by the map with this number are served. 0: none are, until a newer map is on the disk. */
+  /** Only calls that use this map version are served. 0 means that none are served until a newer map is on disk. */
   readonly serving: number;
-  /** The number of the newest map that this node has. */
+  /** The version of the newest map that this node has. */
   readonly newest: number;
-  /** Resolves when this node serves by a map with this number or a greater one. */
+  /** Resolves when this node serves this map version or a later one. */
   reached(number: number): Promise<void>;
 }
 
 /**
- * The answer to a call. If many calls wait for the same thing, such as a batch of the disk, the answer names its promise. If that
- * is rejected, the error becomes the reply.
+ * A handler's result. `after` delays the reply until a promise that many calls share, such as a disk batch, resolves. If the
+ * promise rejects, the error becomes the reply.
  */
 export type PeerResponse = ReplyBody | { readonly reply: ReplyBody; readonly after: Promise<void> };
 
 /**
- * Answers one kind of call, now or later. The bytes in a call are part of its frame, so a handler must copy what it keeps. If it
- * throws or rejects, the error becomes a reply.
+ * Handles one kind of call, synchronously or asynchronously. The call's bytes are a view of its frame, so the handler must copy
+ * anything that it keeps. If the handler throws or rejects, the error becomes the reply.
  */
 export type PeerCallHandler<Call, Response = ReplyBody> = (
   call: Call,
@@ -49,7 +48,7 @@ type Handlers = {
 /** The handlers for the entries of `peerCalls`. A call without a handler gets the same error as from a release that lacks the call. */
 export type PeerCallHandlers = Pick<Handlers, OriginalCallName> & Partial<Omit<Handlers, OriginalCallName>>;
 
-/** What the incoming side has done since it was made. Read only. */
+/** Cumulative statistics. Callers must not modify them. */
 export interface PeerServerCounters {
   accepted: number;
   superseded: number;
@@ -61,7 +60,6 @@ export interface PeerServerCounters {
   malformedFrames: number;
 }
 
-/** What the incoming side needs. */
 export interface PeerServerDependencies extends AcceptorDependencies {
   /** Returns the reason to reject the caller's store, if it is outdated or was rolled back. */
   readonly checkStore?: (caller: Hello) => string | undefined;
@@ -71,31 +69,30 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   readonly onHandshake?: (node: string) => void;
   /** Called once for each distinct rejection. */
   readonly onRejected?: (rejection: { readonly node: string; readonly reason: string }) => void;
-  /** The earliest time at which a frame that is read now may have arrived, in monotonic milliseconds. Default: now. */
+  /** Returns the earliest monotonic time at which the frame being read may have arrived. Defaults to the current time. */
   readonly arrivedMs?: () => number;
   readonly handlers: PeerCallHandlers;
-  /** Why this node does not answer such calls yet. `undefined`: it does. */
+  /** Returns the reason that this node can't serve the call yet, or `undefined` if it can. */
   readonly notServing?: (call: { readonly needsJoined: boolean }) => string | undefined;
-  /** The code of a disk error. `undefined`: it is another error. */
+  /** Returns the code of a storage error, or `undefined` for any other error. */
   readonly storageFailure?: (error: unknown) => string | undefined;
-  /** Called with errors of handlers that only a bug can cause. The peer only learns that the call failed. */
+  /** Called with handler errors that indicate a bug. The peer learns only that the call failed. */
   readonly onUnexpected?: (error: unknown) => void;
   readonly layout: ServedLayout;
   /** Called for a caller whose map is newer than this node's. */
   readonly onNewerMap?: (node: string) => void;
-  /** Called for every stream that was cut off because of invalid frames. */
+  /** Called for every stream that is closed because of an invalid frame. */
   readonly onMalformed?: (fault: { readonly node: string | undefined; readonly message: string }) => void;
 }
 
-/** Bounds of the incoming side. */
 export interface ServingLimits {
-  /** The most calls of one stream that may be under way. Default 16,384. More are answered with OVERLOADED. */
+  /** The maximum number of calls in flight per stream. Default 16,384. Further calls get OVERLOADED. */
   readonly callsInFlightMax: number;
-  /** The maximum size of one stream's calls under way and waiting replies. Default 64 MiB. More are answered with OVERLOADED. */
+  /** The maximum total size of a stream's calls in flight and queued replies. Default 64 MiB. Further calls get OVERLOADED. */
   readonly bytesInFlightMax: number;
-  /** A frame of replies is cut when it reaches this. Default 256 KiB. */
+  /** The target size of a frame of replies. Default 256 KiB. */
   readonly frameBytesMax: number;
-  /** Largest single reply. Default 12 MiB; must stay below the network's largest frame. A larger one becomes an error. */
+  /** A larger reply becomes an error. Default 12 MiB. Must stay below the network's frame limit. */
   readonly replyBytesMax: number;
 }
 

@@ -1,9 +1,9 @@
 /**
- * Who is up, as one node sees it. A node listens to its peers itself (`peer-suspicion.ts`). In a large cluster it only listens to
- * its neighbours (`watched-subset.ts`), and for all others relies on what their own neighbours say (`verdict.ts`). It judges
- * nobody after it stood still itself, is more patient when it is slow, and refutes what others wrongly say of it.
+ * One node's view of which peers are up. A node monitors its peers directly (`peer-suspicion.ts`). In a large cluster it monitors
+ * only its neighbors (`watched-subset.ts`) and relies on gossiped verdicts for the rest (`verdict.ts`). The detector suspends its
+ * checks after a local stall, lengthens its timeouts when this node is slow, and refutes false suspicions of this node.
  *
- * This decides about routing and hints, never about ownership: a mistake costs time, not data.
+ * The result affects routing and hints but never ownership, so a mistake costs time, not data.
  */
 
 import { assert } from '../assert.ts';
@@ -22,87 +22,82 @@ import { type HeardVerdict, stateByVerdicts, type Verdict, verdictsMax } from '.
 import { watchedSubset } from './watched-subset.ts';
 
 export interface FailureDetectorOptions extends SuspicionOptions {
-  /** This node. */
   readonly self: string;
-  /** All other members. They may change: see `setPeers`. */
+  /** All other members. `setPeers` updates the list. */
   readonly peers: readonly string[];
-  /** In a cluster of more than twice this a node listens to so many others only. */
+  /** The number of peers that a node monitors if the cluster has more than twice this many members. */
   readonly watchedMax: number;
-  /** `look` is called this often. */
+  /** The interval between calls to `look`. */
   readonly lookMs: number;
-  /** If a look comes this much late, this process stood still. */
+  /** A call to `look` that is this late means that this process stalled. */
   readonly standstillMs: number;
 }
 
-/** What gossip knows. */
+/** Secondhand information from gossip. */
 export interface Hearsay {
-  /** The incarnation that a node has announced last; 0: none. */
+  /** Returns the latest incarnation that a node has announced, or 0 for none. */
   incarnationOf(node: string): number;
-  /** What others than this node say of a node. */
+  /** Returns the verdicts that other nodes have published about a node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;
 }
 
-/** What the detector wants done, in this order. */
+/** An action for the caller to perform. Actions must be performed in order. */
 export type DetectorAction =
   | {
       readonly kind: 'changed';
       readonly node: string;
       readonly from: PeerState;
       readonly to: PeerState;
-      /** One sentence for people. */
+      /** A human-readable sentence. */
       readonly reason: string;
     }
-  /** Ask each of the helpers to probe the node, and tell `probeEnded`. */
+  /** Request an indirect probe from each node in `through`, and pass the results to `probeEnded`. */
   | { readonly kind: 'probe'; readonly node: string; readonly through: readonly string[] }
-  /** Tell everybody what this node found out about others, in place of what it said before. */
+  /** Gossip this node's verdicts, replacing its previous ones. */
   | { readonly kind: 'publish'; readonly verdicts: readonly Verdict[] }
-  /** Tell everybody that this node lives. */
+  /** Gossip a new incarnation to refute a suspicion of this node. */
   | { readonly kind: 'announce'; readonly incarnation: number };
 
-/** One peer, as this node sees it. */
 export interface PeerAssessment {
   readonly state: PeerState;
-  /** Why, in one sentence. */
+  /** A human-readable sentence that explains the state. */
   readonly reason: string;
-  /** Since when. */
+  /** The time of the last state change. */
   readonly changedMs: number;
-  /** How suspicious its silence is: 0 to 1,000. 0 for one that this node does not listen to. */
+  /** The suspicion level, from 0 to 1,000. Always 0 for an unmonitored peer. */
   readonly phi: number;
-  /** When it answered last. `undefined`: never, or this node does not listen to it. */
+  /** The time of the last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   readonly heardMs: number | undefined;
-  /** What it has announced last. */
+  /** The latest incarnation that the peer has announced. */
   readonly incarnation: number;
 }
 
-/** Probes by helpers. */
+/** The number of indirect probes that reached the peer, failed to reach it, or got no timely response from the prober. */
 export interface ProbeCounts {
-  /** The helper reached the peer. */
   readonly reached: number;
-  /** It did not. */
   readonly unreached: number;
-  /** The helper said nothing in time. */
   readonly unanswered: number;
 }
 
 interface Watched {
   readonly suspicion: PeerSuspicion;
-  /** The incarnation that is accused while it is not up. */
+  /** The incarnation that this node's verdict refers to while the peer is not up. */
   accusedIncarnation: number;
   accusedMs: number;
 }
 
 type Unwatched = { -readonly [K in keyof FoundState]: FoundState[K] };
 
-/** What this node thinks of a peer that it does not listen to, until a verdict comes. */
-const unaccused = { state: 'up', reason: 'nobody who listens to it complains' } as const;
-/** Helpers asked at once. */
+/** The state of an unmonitored peer until a verdict arrives. */
+const unaccused = { state: 'up', reason: 'none of its monitors suspects it' } as const;
+/** The maximum number of nodes that are asked to probe a peer at the same time. */
 const probersMax = 2;
-/** A timer of this node that is so much late is a bad sign. */
+/** A local timer that fires this late counts against local health. */
 const timerLateMs = 250;
-/** Hearsay is weighed again this often, because whoever said it may have failed since. */
+/** How often gossiped verdicts are reevaluated, because their authors may have failed since. */
 const weighMs = 1_000;
 
-/** Tells who is up. All times are monotonic milliseconds. */
+/** All times are monotonic milliseconds. */
 export class FailureDetector {
   readonly #options: FailureDetectorOptions;
   readonly #hearsay: Hearsay;
@@ -110,14 +105,14 @@ export class FailureDetector {
   #watchedNodes: ReadonlySet<string> = new Set();
   #watched = new Map<string, Watched>();
   #unwatched = new Map<string, Unwatched>();
-  /** Who listens to a peer, where not everybody listens to everybody. */
+  /** The nodes that monitor each peer. Empty if every node monitors every other node. */
   #listenersOf = new Map<string, ReadonlySet<string>>();
   #actions: DetectorAction[] = [];
   #lookedMs: number;
   #weighedMs: number;
-  /** Nobody is judged before this. */
+  /** No peer is checked before this time. */
   #checkFromMs = 0;
-  /** Where the next turn of helpers begins. Each node begins elsewhere, because all may notice the same failure at once. */
+  /** The position in the rotation of probers. Each node starts elsewhere, because all may detect a failure at once. */
   #nextProber: number;
   readonly #probed = { reached: 0, unreached: 0, unanswered: 0 };
   #incarnation = 0;
@@ -126,7 +121,7 @@ export class FailureDetector {
 
   constructor(dependencies: { readonly hearsay: Hearsay }, options: FailureDetectorOptions, nowMs: number) {
     const { self, peers, suspectPhi, failedPhi } = options;
-    assert(suspectPhi <= failedPhi, 'a peer is suspect before it is failed: suspectPhi <= failedPhi');
+    assert(suspectPhi <= failedPhi, 'suspectPhi must not exceed failedPhi');
     this.#options = options;
     this.#hearsay = dependencies.hearsay;
     this.#health = new LocalHealth(nowMs);
@@ -136,13 +131,10 @@ export class FailureDetector {
     this.#divide(peers, nowMs);
   }
 
-  /**
-   * These are all other members from now on. This node chooses anew whom it listens to. It keeps what it thinks of those who stay,
-   * and forgets those who are gone.
-   */
+  /** Replaces the list of other members and reselects the peers to monitor. Remaining peers keep their state. */
   setPeers(peers: readonly string[], nowMs: number): readonly DetectorAction[] {
     this.#divide(peers, nowMs);
-    // Verdicts on a new member may have come before the member itself.
+    // Verdicts about a new member may arrive before this node learns of the member.
     for (const [node, unwatched] of this.#unwatched) {
       if (unwatched.state === 'up') this.#weigh(node, unwatched, nowMs);
     }
@@ -150,33 +142,31 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** Whom this node listens to itself. */
+  /** The peers that this node monitors directly. */
   get watched(): ReadonlySet<string> {
     return this.#watchedNodes;
   }
 
-  /** What this node has announced. */
   get incarnation(): number {
     return this.#incarnation;
   }
 
-  /** What became of the probes that helpers were asked for, since the start. */
   get probed(): ProbeCounts {
     return this.#probed;
   }
 
-  /** How badly this node hears itself: 0 (well) to 7. */
+  /** Returns the local health score, from 0 (healthy) to 7. */
   healthScore(nowMs: number): number {
     return this.#health.score(nowMs);
   }
 
-  /** This node is always up; a node that is no member is failed. */
+  /** This node is always up, and a nonmember is always failed. */
   state(node: string): PeerState {
     if (node === this.#options.self) return 'up';
     return this.#watched.get(node)?.suspicion.state ?? this.#unwatched.get(node)?.state ?? 'failed';
   }
 
-  /** What is thought of a peer. `undefined` for this node and for strangers. */
+  /** Returns `undefined` for this node and for nonmembers. */
   assessment(node: string, nowMs: number): PeerAssessment | undefined {
     const incarnation = this.#hearsay.incarnationOf(node);
     const watched = this.#watched.get(node);
@@ -189,18 +179,18 @@ export class FailureDetector {
     return unwatched && { ...unwatched, phi: 0, heardMs: undefined, incarnation };
   }
 
-  /** When a peer last answered a heartbeat. `undefined`: never, or it is not watched. */
+  /** Returns the time of a peer's last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   heardMs(node: string): number | undefined {
     return this.#watched.get(node)?.suspicion.heardMs;
   }
 
-  /** Begins to count. Earlier silence counts against nobody. */
+  /** Starts measuring silence. Earlier silence is ignored. */
   start(nowMs: number): void {
     this.#lookedMs = nowMs;
     for (const { suspicion } of this.#watched.values()) suspicion.restart(nowMs);
   }
 
-  /** A peer answered a heartbeat; `regular`: one that the clock sent. */
+  /** Records a heartbeat response. `regular` is true for a periodic heartbeat. */
   answered(node: string, regular: boolean, nowMs: number): readonly DetectorAction[] {
     this.#noticeStandstill(nowMs);
     const peer = this.#watched.get(node);
@@ -214,7 +204,7 @@ export class FailureDetector {
     this.#watched.get(node)?.suspicion.opened(channel);
   }
 
-  /** A channel to a peer was refused or broke. */
+  /** Records that a channel to a peer was rejected or disconnected. */
   broke(node: string, channel: WatchedChannel, why: WhyBroken, nowMs: number): readonly DetectorAction[] {
     this.#noticeStandstill(nowMs);
     const peer = this.#watched.get(node);
@@ -227,7 +217,7 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** A helper tells what became of its probe. */
+  /** Records the result of an indirect probe. */
   probeEnded(node: string, prober: string, reached: boolean, nowMs: number): readonly DetectorAction[] {
     this.#noticeStandstill(nowMs);
     const peer = this.#watched.get(node);
@@ -239,7 +229,7 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** Gossip brought news about these nodes. */
+  /** Processes new verdicts or incarnations that gossip has delivered for these nodes. */
   heardOf(nodes: Iterable<string>, nowMs: number): readonly DetectorAction[] {
     for (const node of nodes) {
       if (node === this.#options.self) this.#refute(nowMs);
@@ -253,7 +243,7 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** Judges everybody by the silence until now. */
+  /** Reevaluates every peer based on how long it has been silent. */
   look(nowMs: number): readonly DetectorAction[] {
     const lateMs = nowMs - this.#lookedMs - this.#options.lookMs;
     if (!this.#noticeStandstill(nowMs) && lateMs >= timerLateMs) this.#health.badSign(nowMs);
@@ -269,10 +259,10 @@ export class FailureDetector {
     return this.#take();
   }
 
-  /** Into those whom this node listens to itself, and those of whom it hears from others. */
+  /** Splits the peers into monitored and unmonitored ones. */
   #divide(peers: readonly string[], nowMs: number): void {
     const { self, watchedMax } = this.#options;
-    assert(!peers.includes(self), 'a node is no peer of itself');
+    assert(!peers.includes(self), 'the list of peers must not include this node');
     const members = [self, ...peers];
     const nodes = new Set(watchedSubset(self, members, watchedMax));
     const watched = new Map<string, Watched>();
@@ -284,7 +274,7 @@ export class FailureDetector {
       if (nodes.has(node)) {
         const suspicion = heard?.suspicion ?? new PeerSuspicion(this.#options, nowMs, hearsay);
         watched.set(node, heard ?? { suspicion, accusedIncarnation: 0, accusedMs: 0 });
-        // The circle looks the same from both sides: a node listens to exactly those that listen to it.
+        // Monitoring is symmetric: a node monitors exactly the nodes that monitor it.
         if (nodes.size < peers.length) {
           listenersOf.set(node, new Set(watchedSubset(node, members, watchedMax)));
         }
@@ -304,7 +294,7 @@ export class FailureDetector {
     if (nowMs < this.#checkFromMs) return;
     for (const prober of peer.suspicion.takeSilentProbers(nowMs)) {
       this.#probed.unanswered++;
-      // A helper that is down cannot answer. If one that is up stays silent, this node does not hear well.
+      // A prober that is down can't respond, but silence from a prober that is up suggests a local problem.
       if (this.state(prober) === 'up') this.#health.badSign(nowMs);
     }
     const context: LookContext = {
@@ -313,7 +303,7 @@ export class FailureDetector {
     };
     const step = peer.suspicion.look(nowMs, context);
     this.#follow(node, peer, step, nowMs);
-    // When both channels are broken, the look that suspects a peer also begins to ask helpers.
+    // If both channels are broken, the check that suspects a peer also starts the indirect probes.
     if (step.kind === 'changed' && peer.suspicion.state === 'suspect') {
       this.#follow(node, peer, peer.suspicion.look(nowMs, context), nowMs);
     }
@@ -332,7 +322,7 @@ export class FailureDetector {
     this.#verdictsChanged = true;
   }
 
-  /** Helpers are up, in reach, and listen to the node themselves. They take turns, so that a bad one is not asked each time. */
+  /** Selects probers that are up, connected and monitoring the node. Rotates them, so a faulty one isn't always chosen. */
   #probersFor(node: string): readonly string[] {
     const listeners = this.#listenersOf.get(node);
     const able = [...this.#watched]
@@ -350,8 +340,8 @@ export class FailureDetector {
   }
 
   /**
-   * While this process stood still it could hear nothing, and what came meanwhile is still unread. So silence is counted anew,
-   * and nobody is judged until fresh heartbeats could have been answered.
+   * Detects a local stall, after which received responses may still be unread. Restarts the silence measurements, and suspends
+   * checks until peers have had time to respond to new heartbeats.
    */
   #noticeStandstill(nowMs: number): boolean {
     const { lookMs, standstillMs, acceptablePauseMs } = this.#options;
@@ -373,7 +363,7 @@ export class FailureDetector {
     unwatched.state = state;
     unwatched.changedMs = nowMs;
     unwatched.reason =
-      state === 'up' ? 'nobody who listens to it complains any more' : `${named} found it ${state}`;
+      state === 'up' ? 'its monitors have stopped suspecting it' : `${named} reported it as ${state}`;
     this.#actions.push({ kind: 'changed', node, from, to: state, reason: unwatched.reason });
   }
 
@@ -388,7 +378,7 @@ export class FailureDetector {
     this.#actions.push({ kind: 'announce', incarnation: this.#incarnation });
   }
 
-  /** Accuses a peer again that has refuted the accusation and is still silent here, but not more often than a suspicion takes. */
+  /** Renews the verdict on a peer that has refuted it but is still silent, at most once per `suspicionMs`. */
   #accuseAgain(node: string, peer: Watched, nowMs: number): void {
     if (peer.suspicion.state === 'up' || nowMs - peer.accusedMs < this.#options.suspicionMs) return;
     const incarnation = this.#hearsay.incarnationOf(node);
@@ -403,9 +393,9 @@ export class FailureDetector {
     for (const [node, { suspicion, accusedIncarnation }] of this.#watched) {
       const { state } = suspicion;
       if (state === 'up' || verdicts.length === verdictsMax) continue;
-      // A peer that was not heard yet, only because this node is new, is not accused.
+      // Don't report a peer that hasn't responded yet only because this node just started.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
-      // Neither is a peer that refuses this node: it lives, and may not know yet that this node is a member.
+      // A peer that rejects this node is alive, and may not know yet that this node is a member.
       if (suspicion.rejects) continue;
       verdicts.push({ node, state, incarnation: accusedIncarnation });
     }

@@ -1,70 +1,62 @@
 /**
- * What nodes tell each other of the members, and how many bytes of a message it takes (`Digests` and `Deltas` of
- * peer.proto). The bounds are part of the protocol: what exceeds them is refused by whoever receives it.
+ * The contents of gossip messages (`Digests` and `Deltas` in peer.proto) and their encoded sizes. The limits are part of the
+ * protocol: receivers reject anything that exceeds them.
  */
 
 import { varintLength } from '../binary.ts';
 
-/** One thing that a member says of itself. Values are text; what it means depends on the key. */
+/** One piece of a member's state. The key determines the meaning of the value. */
 export interface StateEntry {
   readonly key: string;
   readonly value: string;
-  /** Grows with every entry that the member writes, from 1. */
+  /** Starts at 1 and increases with every entry that the member writes. */
   readonly version: number;
 }
 
-/** How far a member is known: everything up to `version` in the life `generation`. Both 0: nothing. */
+/** States that a node has all of a member's entries through `version` of `generation`. Both are 0 if it has none. */
 export interface MemberDigest {
   readonly node: string;
   readonly generation: number;
   readonly version: number;
 }
 
-/** News of one member, in ascending order of versions: everything from the version that was asked for, or the beginning of it. */
+/** A member's entries after the requested version in ascending version order, or as many of them as fit. */
 export interface MemberDelta {
   readonly node: string;
   readonly generation: number;
   readonly entries: readonly StateEntry[];
 }
 
-/** Longest key of an entry, in bytes. */
 export const keyBytesMax: number = 64;
-/** Longest value of an entry, in bytes. */
 export const valueBytesMax: number = 4 * 1024;
-/** Most keys that one member may have. */
+/** The maximum number of keys per member. */
 export const entriesMax: number = 64;
 
-/** Bytes of a digest inside its message. */
 export function digestBytes({ node, generation, version }: MemberDigest): number {
   return nested(textField(node) + numberField(generation) + numberField(version));
 }
 
-/** Bytes of an entry inside its delta. */
 export function entryBytes({ key, value, version }: StateEntry): number {
   return nested(textField(key) + textField(value) + numberField(version));
 }
 
-/**
- * Bytes of a delta inside its message, without its entries. This is an upper bound, because the delta's length is written with
- * it.
- */
+/** Returns an upper bound on the encoded size of a delta without its entries. The exact size depends on the length prefix. */
 export function deltaOverheadBytes(node: string, generation: number): number {
   return lengthPrefixMax + textField(node) + numberField(generation);
 }
 
-/** Bytes of a text in UTF-8. */
 export function utf8Bytes(text: string): number {
   let bytes = text.length;
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
     if (unit < 0x80) continue;
-    // The two halves of a surrogate pair count two bytes each.
+    // Each half of a surrogate pair accounts for two bytes.
     bytes += unit < 0x800 || (unit >= 0xd800 && unit < 0xe000) ? 1 : 2;
   }
   return bytes;
 }
 
-/** A tag, and a length below 2 MiB. */
+/** The size of a tag plus a length below 2 MiB. */
 const lengthPrefixMax = 4;
 
 function nested(bytes: number): number {

@@ -1,19 +1,18 @@
 /**
- * With whom to gossip in a round. Like Cassandra's Gossiper, it chooses a node that is up; sometimes a failed one, so that two
- * halves of a cluster that took each other for dead find out; and sometimes a seed, so that islands that know only themselves
- * meet.
+ * Selects the partners for a gossip round, like Cassandra's Gossiper. A round always includes a live node. It sometimes includes a
+ * failed node, so that both sides of a healed network partition reconnect, and sometimes a seed, so that isolated groups merge.
  */
 
-/** What is known when a round begins. `pick` is uniform in [0, 1), asked again for each choice. */
+/** `pick` returns a uniform random number in [0, 1), and is called once per choice. */
 export interface PartnerChoice {
   readonly up: readonly string[];
   readonly failed: readonly string[];
-  /** Without this node. */
+  /** Excludes this node. */
   readonly seeds: readonly string[];
   readonly pick: () => number;
 }
 
-/** One to three different nodes; none where there are no others. */
+/** Returns one to three distinct nodes, or none if there are no other nodes. */
 export function choosePartners({ up, failed, seeds, pick }: PartnerChoice): readonly string[] {
   const chosen = new Set<string>();
   const choose = (nodes: readonly string[]): void => {
@@ -23,7 +22,7 @@ export function choosePartners({ up, failed, seeds, pick }: PartnerChoice): read
   choose(up);
   if (pick() < failed.length / (up.length + 1)) choose(failed);
   const seedMet = seeds.some((seed) => chosen.has(seed));
-  // Alone with seeds: the only way back. In a large cluster seeds are not asked more than others can bear.
+  // Seeds may be an isolated node's only way back. The probability falls as the cluster grows, so seeds aren't overloaded.
   if (!seedMet && pick() < seeds.length / (up.length + failed.length)) choose(seeds);
   return [...chosen];
 }

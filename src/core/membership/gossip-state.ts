@@ -1,17 +1,15 @@
 /**
- * What a node knows of all members, and how two nodes reconcile it: Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas, "Efficient
- * Reconciliation and Flow Control for Anti-Entropy Protocols", LADIS 2008, section 3), with the generations of Cassandra's
- * Gossiper.
+ * A node's copy of every member's state, and its reconciliation with Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas, "Efficient
+ * Reconciliation and Flow Control for Anti-Entropy Protocols", LADIS 2008, section 3). Generations work as in Cassandra's Gossiper.
  *
- * The laws:
+ * Invariants:
  *
- * - Only a member writes its own entries, and each write takes the next version. A newer generation replaces everything of an
- *   older one.
- * - A node that knows a member up to version v knows everything that the member last wrote at or below v. So news is sent oldest
- *   first, and a full message ends early but never leaves a gap.
- * - Merging keeps the newer entry. Messages may come twice, late, and in any order.
+ * - Only a member writes its own entries, and each write takes the next version. A newer generation replaces all older entries.
+ * - A node that has version v of a member has all of the member's current entries at or below v. Entries are therefore sent
+ *   oldest first, and a full message is truncated but never has a gap.
+ * - Merging keeps the newer entry, so messages may be duplicated, delayed or reordered.
  *
- * Nothing here decides who is up or who owns a key.
+ * This module doesn't decide which nodes are up or which nodes own a key.
  */
 
 import { assert } from '../assert.ts';
@@ -28,46 +26,43 @@ import {
   valueBytesMax,
 } from './gossip-message.ts';
 
-/** What to answer to the digests of another node. */
 export interface GossipResponse {
-  /** What it lacks. */
+  /** The entries that the other node lacks. */
   readonly deltas: readonly MemberDelta[];
-  /** How far this node knows those members of which the other node knows more. */
+  /** This node's digests of the members for which the other node has newer entries. */
   readonly wanted: readonly MemberDigest[];
 }
 
-/** Entries of one member that were new. */
+/** The newly received entries of one member. */
 export interface MemberNews {
   readonly node: string;
-  /** The member has started again, and what was known of its earlier life is gone. */
+  /** True if the member has a new generation, so its previous entries were discarded. */
   readonly restarted: boolean;
   readonly entries: readonly StateEntry[];
 }
 
-/** What was ignored, by reason, and what was cut. They only grow. */
+/** Cumulative counts of ignored input and truncated messages. */
 export interface GossipStateCounters {
-  /** Members that are not in the configuration. */
   unknownMembers: number;
-  /** Generations more than a day ahead of this node's clock. */
+  /** Generations that were more than a day ahead of this node's clock. */
   futureGenerations: number;
-  /** Claims of others to know more of this node than it has written. They come from an earlier life whose clock was ahead. */
+  /** Digests that were ahead of this node's own state. They describe an earlier process whose clock was ahead. */
   ownEntriesClaimed: number;
-  /** Deltas out of order, or with more than a member may have. */
+  /** Deltas that were out of order or had too many entries. */
   rejectedDeltas: number;
-  /** Messages that had no room for all news. */
+  /** Messages that were truncated to fit the size limit. */
   messagesCut: number;
 }
 
-/** Whose state it is. */
 export interface GossipStateOptions {
   readonly self: string;
-  /** All members of the cluster, this node among them. They may change: see `setMembers`. */
+  /** All members, including this node. `setMembers` updates the list. */
   readonly members: readonly string[];
-  /** Of this process: greater than those of all earlier ones, usually the time of its start in microseconds since 1970. */
+  /** Greater than the generation of every earlier process. Usually the start time in microseconds since 1970. */
   readonly generation: number;
 }
 
-/** A generation may be ahead of this node's clock by so much. */
+/** How far a generation may be ahead of this node's clock. */
 const futureMicrosMax = 24 * 60 * 60 * 1_000_000;
 const none: readonly StateEntry[] = [];
 
@@ -75,11 +70,10 @@ interface Member {
   readonly node: string;
   generation: number;
   version: number;
-  /** By version. One for each key. */
+  /** One entry per key, sorted by version. */
   entries: readonly StateEntry[];
 }
 
-/** The state of one node. */
 export class GossipState {
   readonly counters: GossipStateCounters = {
     unknownMembers: 0,
@@ -94,25 +88,24 @@ export class GossipState {
   #revision = 0;
 
   constructor({ self, members, generation }: GossipStateOptions) {
-    assert(generation > 0, 'a generation is positive: 0 means that nothing is known');
+    assert(generation > 0, 'the generation must be positive, because 0 means unknown');
     this.setMembers(members);
     const own = this.#byNode.get(self);
-    assert(own !== undefined, `${self} is a member`);
+    assert(own !== undefined, `${self} must be a member`);
     this.#own = own;
     own.generation = generation;
   }
 
-  /** Grows with every change. Digests of the same revision are equal. */
+  /** Increases with every change. The digests stay the same while the revision does. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** Members of the cluster, this node among them. */
   get memberCount(): number {
     return this.#members.length;
   }
 
-  /** These are all members from now on, this node among them. What former members have said is forgotten. */
+  /** Replaces the list of members, which includes this node. Discards the entries of former members. */
   setMembers(members: readonly string[]): void {
     const before = this.#byNode;
     this.#members = [...new Set(members)]
@@ -122,38 +115,39 @@ export class GossipState {
     this.#revision++;
   }
 
-  /** Writes an entry of this node. Nothing happens if it says that already. */
+  /** Writes one of this node's entries. Does nothing if the value is unchanged. */
   set(key: string, value: string): void {
-    assert(key !== '' && utf8Bytes(key) <= keyBytesMax, `the key of an entry has 1 to ${keyBytesMax} bytes`);
-    assert(utf8Bytes(value) <= valueBytesMax, `the value of an entry has at most ${valueBytesMax} bytes`);
+    assert(
+      key !== '' && utf8Bytes(key) <= keyBytesMax,
+      `an entry key must be 1 to ${keyBytesMax} bytes long`,
+    );
+    assert(utf8Bytes(value) <= valueBytesMax, `an entry value must not exceed ${valueBytesMax} bytes`);
     const own = this.#own;
     if (own.entries.some((entry) => entry.key === key && entry.value === value)) return;
     const others = own.entries.filter((entry) => entry.key !== key);
-    assert(others.length < entriesMax, `a member has at most ${entriesMax} entries`);
+    assert(others.length < entriesMax, `a member can have at most ${entriesMax} entries`);
     own.version++;
     own.entries = [...others, { key, value, version: own.version }];
     this.#revision++;
   }
 
-  /** What a member says under a key, as far as this node has heard. */
   get(node: string, key: string): string | undefined {
     return this.#byNode.get(node)?.entries.find((entry) => entry.key === key)?.value;
   }
 
-  /** All that is known of a member, oldest first. */
+  /** Returns a member's entries, oldest first. */
   entriesOf(node: string): readonly StateEntry[] {
     return this.#byNode.get(node)?.entries ?? none;
   }
 
-  /** How far a member is known. */
   digestOf(node: string): MemberDigest {
     const { generation, version } = this.#byNode.get(node) ?? { generation: 0, version: 0 };
     return { node, generation, version };
   }
 
   /**
-   * How far this node knows its members, sorted by name, as many as fit. Where not all fit, the list begins with member `from`: a
-   * random number, so that each gets its turn.
+   * Returns as many digests as fit, sorted by node ID. If some don't fit, the list starts at the random offset `from`, so that
+   * every member is eventually included.
    */
   digests(bytesMax: number, from: number): readonly MemberDigest[] {
     const digests = this.#members.map(({ node, generation, version }) => ({ node, generation, version }));
@@ -162,10 +156,7 @@ export class GossipState {
     return bytes <= bytesMax ? digests : this.#fitting(digests, bytesMax, from);
   }
 
-  /**
-   * Compares what this node knows with what another one knows. `from` is a random number: where not all fits, it decides with
-   * which member to begin, so that each gets its turn.
-   */
+  /** Compares another node's digests with this node's state. `from` is a random offset, as in `digests`. */
   response(
     theirs: readonly MemberDigest[],
     bytesMax: number,
@@ -190,7 +181,7 @@ export class GossipState {
     return { wanted, deltas: this.deltas(behind, bytesMax - wantedBytes, from, wallMicros) };
   }
 
-  /** What another node lacks that knows members as far as it says: oldest versions first, as many as fit. */
+  /** Returns as many of the entries that are newer than the `wanted` digests as fit, oldest first. */
   deltas(
     wanted: readonly MemberDigest[],
     bytesMax: number,
@@ -222,7 +213,7 @@ export class GossipState {
     return deltas;
   }
 
-  /** Takes in what another node has sent, and says what of it was new. */
+  /** Merges another node's deltas, and returns the entries that were new. */
   merge(deltas: readonly MemberDelta[], wallMicros: number): readonly MemberNews[] {
     const news: MemberNews[] = [];
     for (const delta of deltas) {
@@ -253,7 +244,7 @@ export class GossipState {
       last = entry.version;
       if (entry.version <= version) continue;
       fresh.push(entry);
-      // A key that is written again is the newest, so it moves behind all others.
+      // An overwritten key has the newest version, so it moves to the end.
       byKey.delete(entry.key);
       byKey.set(entry.key, entry);
     }
@@ -270,7 +261,7 @@ export class GossipState {
     return undefined;
   }
 
-  /** The member that a digest is about, unless the digest is to be ignored. */
+  /** Returns the member that a digest describes, or `undefined` if the digest must be ignored. */
   #known({ node, generation, version }: MemberDigest, wallMicros: number): Member | undefined {
     const member = this.#byNode.get(node);
     if (member === undefined) {
@@ -282,7 +273,7 @@ export class GossipState {
       return undefined;
     }
     if (member === this.#own && isNewer({ generation, version }, member)) {
-      // That was an earlier life, whose clock was ahead. This life is the newer one all the same, and has to say so.
+      // The digest describes an earlier process whose clock was ahead. Take a higher generation to supersede it.
       this.counters.ownEntriesClaimed++;
       member.generation = generation + 1;
       this.#revision++;

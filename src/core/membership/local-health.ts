@@ -1,19 +1,18 @@
 /**
- * How well this node itself hears (Lifeguard: Dadgar, Phillips, Currey, arXiv 1707.00788, section IV). A slow node takes others
- * for dead. So its own late timers, helpers that do not answer at all, and accusations against it raise the score, and quiet time
- * lowers it. With a high score, this node is more patient with everybody.
+ * Local health awareness (Lifeguard: Dadgar, Phillips, Currey, arXiv 1707.00788, section IV). A slow node mistakes healthy peers
+ * for failed ones. Signs of local trouble therefore raise a score, which lengthens this node's timeouts and decays over time.
  */
 
-/** Greatest score: as in memberlist, less one. */
+/** One less than the corresponding limit in memberlist. */
 const scoreMax = 7;
-/** Patience at the greatest score. */
+/** The timeout multiplier at the maximum score. */
 const factorMax = 2.5;
-/** The score falls by one after so much time without a bad sign. */
+/** The score falls by one after this much time without a bad sign. */
 const recoverMs = 1_000;
-/** Signs that come together count as one, because a standstill delays all timers. */
+/** Bad signs within this interval count as one, because a stall delays all timers. */
 const togetherMs = 100;
 
-/** A score from 0 (well) to 7. */
+/** A score from 0 (healthy) to 7. */
 export class LocalHealth {
   #score = 0;
   #changedMs: number;
@@ -22,7 +21,7 @@ export class LocalHealth {
     this.#changedMs = nowMs - togetherMs;
   }
 
-  /** A bad sign: an own timer came late, a helper did not even say that it failed, or others accuse this node. */
+  /** Records that a local timer fired late, a prober didn't respond at all, or another node suspects this one. */
   badSign(nowMs: number): void {
     if (nowMs - this.#changedMs < togetherMs && this.#score > 0) return;
     this.#score = Math.min(scoreMax, this.score(nowMs) + 1);
@@ -34,7 +33,7 @@ export class LocalHealth {
     return Math.max(0, this.#score - recovered);
   }
 
-  /** By how much to stretch what is demanded of others: 1 to 2.5. */
+  /** Returns the timeout multiplier, from 1 to 2.5. */
   factor(nowMs: number): number {
     return 1 + ((factorMax - 1) * this.score(nowMs)) / scoreMax;
   }

@@ -3,7 +3,7 @@ import { PeerSilence } from './peer-silence.ts';
 
 const awaited = { isAwaited: true, stoodStill: false };
 
-test('a peer is asked once after half of the time, and given up at its end', () => {
+test('probes a peer once at half the timeout, and reports it as silent at the timeout', () => {
   const silence = new PeerSilence(1_000);
   expect(silence.check(9_000, awaited).kind).toBe('patient');
   silence.sent(10_000);
@@ -14,7 +14,7 @@ test('a peer is asked once after half of the time, and given up at its end', () 
   expect(silence.check(12_000, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
 });
 
-test('times without calls do not count, and the time before them does', () => {
+test('ignores idle time but keeps the silence before it', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
   silence.check(400, { isAwaited: false, stoodStill: false });
@@ -23,7 +23,7 @@ test('times without calls do not count, and the time before them does', () => {
   expect(silence.check(5_600, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
 });
 
-test('while this process stood still, nobody was silent', () => {
+test('ignores silence during a local stall', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
   expect(silence.check(60_000, { isAwaited: true, stoodStill: true }).kind).toBe('patient');

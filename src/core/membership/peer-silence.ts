@@ -1,8 +1,8 @@
-/** For how long a peer has answered nothing while calls waited for it. Times without calls do not count. */
+/** Measures how long a peer has been silent while calls were waiting for it. Idle time doesn't count. */
 
 export type SilenceVerdict =
   | { readonly kind: 'patient' }
-  /** Ask something that a working peer answers at once. It tells a silent peer from one that works on long calls. */
+  /** Send a trivial request, to distinguish a silent peer from one that is busy with long calls. */
   | { readonly kind: 'probe' }
   | { readonly kind: 'silent'; readonly silentMs: number };
 
@@ -10,9 +10,9 @@ const patient: SilenceVerdict = { kind: 'patient' };
 
 export class PeerSilence {
   readonly #silentMsMax: number;
-  /** Since when calls have waited without anything from the peer. */
+  /** The start of the current silence. */
   #sinceMs: number | undefined;
-  /** How long they had waited when the last of them timed out. */
+  /** The length of the silence when the last pending call timed out. */
   #beforeMs = 0;
   #probed = false;
 
@@ -24,14 +24,14 @@ export class PeerSilence {
     this.#sinceMs ??= nowMs - this.#beforeMs;
   }
 
-  /** The peer has answered something, or there is a new connection. `isAwaited`: other calls still wait for it. */
+  /** Records a response or a new connection. `isAwaited` is true if other calls are still pending. */
   heard(nowMs: number, isAwaited: boolean): void {
     this.#sinceMs = isAwaited ? nowMs : undefined;
     this.#beforeMs = 0;
     this.#probed = false;
   }
 
-  /** `stoodStill`: this process did, so that answers may lie unread in its sockets. */
+  /** `stoodStill` is true if this process stalled, in which case its sockets may hold unread responses. */
   check(
     nowMs: number,
     { isAwaited, stoodStill }: { readonly isAwaited: boolean; readonly stoodStill: boolean },

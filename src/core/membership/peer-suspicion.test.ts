@@ -7,7 +7,7 @@ const options = {
 };
 const context = { retryBudget: 1, probers: () => ['n2'] };
 
-/** Both channels have broken, a helper was asked, and one channel is back. */
+/** Returns a peer whose channels both broke, which started an indirect probe, and one of which has reconnected. */
 function recovering(): PeerSuspicion {
   const peer = new PeerSuspicion(options, 0);
   for (let nowMs = 0; nowMs <= 10_000; nowMs += 500) peer.answered(nowMs, true, 1);
@@ -20,13 +20,13 @@ function recovering(): PeerSuspicion {
   return peer;
 }
 
-test('a peer does not fail by what a helper says of a silence that has ended', () => {
+test('ignores a probe result for a silence that has ended', () => {
   const peer = recovering();
   peer.probed('n2', false, 10_500, 1);
   expect(peer.state).toBe('suspect');
 });
 
-test('helpers are asked again about the next silence', () => {
+test('starts a new indirect probe for the next silence', () => {
   const peer = recovering();
   let step = peer.look(10_300, context);
   for (let nowMs = 10_400; step.kind === 'nothing' && nowMs < 20_000; nowMs += 100)

@@ -1,70 +1,64 @@
 /**
- * What one node thinks of one peer that it listens to: UP, SUSPECT, FAILED, and why. Only what this node hears itself counts
- * for it, and what helpers found out that it asked to probe (SWIM, section 3.1).
+ * The state machine for one monitored peer. It uses only direct observations and the results of indirect probes that this node
+ * requested (SWIM, section 3.1).
  *
  *   UP       -> SUSPECT   phi reaches the first threshold, or both channels are broken
- *   SUSPECT  -> UP        an answered heartbeat
- *   SUSPECT  -> FAILED    phi has reached the second threshold or both channels are broken, and
- *                         no helper reached it, or helpers do and this node has not for all of `suspicionMs`
- *   FAILED   -> UP        answered heartbeats in a row: one, and one more for each time that it came back within a minute
+ *   SUSPECT  -> UP        a heartbeat response arrives
+ *   SUSPECT  -> FAILED    phi reaches the second threshold or both channels are broken, and either
+ *                         no indirect probe succeeds or the peer stays silent for `suspicionMs`
+ *   FAILED   -> UP        consecutive heartbeat responses arrive: one, plus one per recovery in the last minute
  */
 
 import { PhiAccrual } from './phi-accrual.ts';
 
-/** `up`: answers. `suspect`: silent for a while, or not heard yet. `failed`: do not count on it. */
+/** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */
 export type PeerState = 'up' | 'suspect' | 'failed';
 
-/** The channels that every peer has open to every other at all times. */
+/** The channels that are always open between every pair of nodes. */
 export type WatchedChannel = 'data' | 'control';
 
-/** When silence means what. */
 export interface SuspicionOptions {
-  /** Milliseconds between heartbeats. */
+  /** The interval between heartbeats. */
   readonly intervalMs: number;
-  /** Silence is suspicious from this phi. */
+  /** The phi at which a peer becomes suspect. */
   readonly suspectPhi: number;
-  /** And a failure, if helpers agree, from this. */
+  /** The phi at which a peer is declared failed, if indirect probes agree. */
   readonly failedPhi: number;
-  /** Milliseconds by which any answer may be late without suspicion. */
+  /** How late any response may be without raising suspicion. */
   readonly acceptablePauseMs: number;
-  /** The times between answers deviate by at least this. */
+  /** The lower bound on the standard deviation of the intervals between responses. */
   readonly deviationMsMin: number;
-  /** Times between answers that are remembered. */
+  /** The number of intervals to keep. */
   readonly samplesMax: number;
-  /** Helpers answer within this. */
+  /** The timeout for an indirect probe. */
   readonly probeTimeoutMs: number;
-  /** A peer that helpers reach, but this node does not, is failed after this. */
+  /** How long a peer that only indirect probes can reach stays suspect before it is declared failed. */
   readonly suspicionMs: number;
 }
 
-/** Why a channel does not work. */
 export interface WhyBroken {
   readonly reason: string;
-  /** The peer answered, and said that the two must not talk. */
+  /** True if the peer responded but rejected the handshake. */
   readonly refused: boolean;
 }
 
-/** The state of a peer, and why. */
 export interface FoundState {
   readonly state: PeerState;
   readonly reason: string;
   readonly changedMs: number;
 }
 
-/** What a look at a peer depends on besides the peer. */
 export interface LookContext {
-  /** By how much to stretch pauses and time-outs: 1 or more. */
+  /** The multiplier for pauses and timeouts, at least 1. */
   readonly retryBudget: number;
-  /** Other nodes to ask, the first choice first. Called when a probe begins. */
+  /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
   readonly probers: () => readonly string[];
 }
 
-/** What follows from a look or an event. */
 export type SuspicionStep =
   | { readonly kind: 'nothing' }
-  /** The state is another now. */
   | { readonly kind: 'changed'; readonly from: PeerState }
-  /** Ask these nodes to probe the peer. */
+  /** Request an indirect probe from these nodes. */
   | { readonly kind: 'probe'; readonly through: readonly string[] };
 
 interface Probe {
@@ -72,19 +66,19 @@ interface Probe {
   readonly through: readonly string[];
   readonly silent: Set<string>;
   reachedBy: string | undefined;
-  /** The time to answer is over, and whoever did not answer has been told of. */
+  /** True once the probe has timed out and its silent probers have been reported. */
   over: boolean;
 }
 
 const nothing: SuspicionStep = { kind: 'nothing' };
-/** Comebacks are remembered for this long. */
+/** How long a recovery counts as recent. */
 const comebackMs = 60_000;
-/** Answers in a row that are asked for at most. */
+/** The maximum number of consecutive responses that a failed peer needs to recover. */
 const responsesAskedMax = 5;
-/** A silence of so many acceptable pauses is too long however unevenly the peer answered before, and however patient this node is. */
+/** A silence of this many acceptable pauses is always too long, regardless of the peer's past jitter and of local health. */
 const pausesMax = 4;
 
-/** One peer, as this node hears it. All times are monotonic milliseconds. */
+/** All times are monotonic milliseconds. */
 export class PeerSuspicion {
   readonly #options: SuspicionOptions;
   readonly #phi: PhiAccrual;
@@ -95,17 +89,17 @@ export class PeerSuspicion {
   #reason: string;
   #changedMs: number;
   #heardMs: number | undefined;
-  /** Since when phi or broken channels say that it failed. */
+  /** The time since which phi or the broken channels have indicated a failure. */
   #accusedMs: number | undefined;
   #probe: Probe | undefined;
   #responsesInRow = 0;
   #comebacks: number[] = [];
 
-  /** `found`: what other nodes have found, where this node did not listen to the peer itself until now. */
+  /** `found` is the state that gossip reported, if this node is only now starting to monitor the peer. */
   constructor(options: SuspicionOptions, nowMs: number, found?: FoundState) {
     this.#options = options;
     this.#state = found?.state ?? 'suspect';
-    this.#reason = found?.reason ?? 'it has not been heard yet';
+    this.#reason = found?.reason ?? 'it has not responded yet';
     this.#changedMs = found?.changedMs ?? nowMs;
     const deviationMsMax = options.acceptablePauseMs / 4;
     this.#phi = new PhiAccrual({ ...options, deviationMsMax }, nowMs);
@@ -115,27 +109,26 @@ export class PeerSuspicion {
     return this.#state;
   }
 
-  /** Why it is in its state, in one sentence. */
+  /** A human-readable sentence that explains the state. */
   get reason(): string {
     return this.#reason;
   }
 
-  /** Since when it has been in its state. */
   get changedMs(): number {
     return this.#changedMs;
   }
 
-  /** When it last answered. `undefined`: never. */
+  /** The time of the last heartbeat response, or `undefined` if there was none. */
   get heardMs(): number | undefined {
     return this.#heardMs;
   }
 
-  /** Its last word was that it does not talk to this node. */
+  /** True if the peer's last response was a rejection of this node. */
   get rejects(): boolean {
     return this.#rejects;
   }
 
-  /** Whether heartbeats can be sent to it. */
+  /** True if heartbeats can be sent to the peer. */
   get controlOpen(): boolean {
     return !this.#broken.control && this.#heardMs !== undefined;
   }
@@ -144,9 +137,9 @@ export class PeerSuspicion {
     return this.#phi.phi(nowMs, this.#options.acceptablePauseMs * retryBudget);
   }
 
-  /** It answered a heartbeat. `regular`: one of those that the clock sends. */
+  /** Records a heartbeat response. `regular` is true for a periodic heartbeat. */
   answered(nowMs: number, regular: boolean, retryBudget: number): SuspicionStep {
-    // The silence of a peer that was down, or was taken for it, is no sample of how it answers.
+    // An outage, real or suspected, is not a valid sample of the peer's response intervals.
     if (this.phi(nowMs, retryBudget) >= this.#options.suspectPhi) {
       this.#phi.interrupt();
       this.#responsesInRow = 0;
@@ -159,26 +152,27 @@ export class PeerSuspicion {
     const known = this.#heardMs !== undefined;
     this.#heardMs = nowMs;
     if (this.#state === 'up') return nothing;
-    if (this.#state === 'suspect') return this.#change('up', 'it answered a heartbeat', nowMs);
+    if (this.#state === 'suspect') return this.#change('up', 'it responded to a heartbeat', nowMs);
     this.#responsesInRow++;
     this.#comebacks = this.#comebacks.filter((atMs) => nowMs - atMs < comebackMs);
     const asked = Math.min(responsesAskedMax, 1 + this.#comebacks.length);
     if (this.#responsesInRow < asked) {
-      this.#reason = `it came back ${this.#comebacks.length} times in the last minute, and has answered ${this.#responsesInRow} of ${asked} heartbeats in a row`;
+      this.#reason = `it recovered ${this.#comebacks.length} times in the last minute, and has responded to ${this.#responsesInRow} of ${asked} heartbeats in a row`;
       return nothing;
     }
-    // A peer that starts after this node has not come back.
+    // The first response from a peer that started after this node is not a recovery.
     if (known) this.#comebacks.push(nowMs);
-    const reason = asked === 1 ? 'it answered a heartbeat' : `it answered ${asked} heartbeats in a row`;
+    const reason =
+      asked === 1 ? 'it responded to a heartbeat' : `it responded to ${asked} heartbeats in a row`;
     return this.#change('up', reason, nowMs);
   }
 
-  /** A channel to it works (again). Evidence against a break, not yet that it is up. */
+  /** Records that a channel is connected. This alone doesn't prove that the peer is up. */
   opened(channel: WatchedChannel): void {
     this.#broken[channel] = false;
   }
 
-  /** A channel was refused or broke. One alone means little; both: its process is gone, or cannot be reached. */
+  /** Records a rejected or disconnected channel. If both channels are broken, the peer's process is dead or unreachable. */
   broke(channel: WatchedChannel, { reason, refused: rejected }: WhyBroken): void {
     this.#broken[channel] = true;
     this.#brokenBecause = reason;
@@ -189,19 +183,19 @@ export class PeerSuspicion {
     }
   }
 
-  /** This process itself stood still: what it did not hear meanwhile says nothing. */
+  /** Restarts the silence measurement after a local stall, which says nothing about the peer. */
   restart(nowMs: number): void {
     this.#phi.restart(nowMs);
     this.#accusedMs = undefined;
     this.#probe = undefined;
   }
 
-  /** Whether the helper was asked to probe the peer and has not said yet what became of it. */
+  /** Returns true if a probe result from this prober is still pending. */
   awaits(prober: string): boolean {
     return this.#probe?.silent.has(prober) ?? false;
   }
 
-  /** A helper says whether it reached the peer. */
+  /** Records the result of an indirect probe. */
   probed(prober: string, reached: boolean, nowMs: number, retryBudget: number): SuspicionStep {
     const probe = this.#probe;
     if (probe === undefined || !probe.silent.delete(prober)) return nothing;
@@ -210,12 +204,12 @@ export class PeerSuspicion {
     return nothing;
   }
 
-  /** The peer said itself, through others, that it lives: as good as a helper that reached it. */
+  /** Records that the peer refuted the suspicion through gossip, which counts as a successful indirect probe. */
   refuted(): void {
-    if (this.#probe !== undefined) this.#probe.reachedBy ??= 'it refutes, so somebody';
+    if (this.#probe !== undefined) this.#probe.reachedBy ??= 'gossip shows that another node';
   }
 
-  /** Helpers that let the time of a probe pass without a word, told once. */
+  /** Returns the probers that didn't respond before the probe timed out. Each timeout is reported once. */
   takeSilentProbers(nowMs: number): readonly string[] {
     const probe = this.#probe;
     if (probe === undefined || probe.over || nowMs < probe.untilMs) return [];
@@ -223,14 +217,14 @@ export class PeerSuspicion {
     return [...probe.silent];
   }
 
-  /** Judges by the silence until now. To be called often. */
+  /** Reevaluates the state based on the current silence. Must be called frequently. */
   look(nowMs: number, context: LookContext): SuspicionStep {
     if (this.#state === 'failed') return nothing;
     const { suspectPhi, failedPhi, suspicionMs, acceptablePauseMs } = this.#options;
     const { retryBudget } = context;
     const broken = this.#bothBroken;
     const silentMs = this.#phi.silentMs(nowMs);
-    // The usual case, at little cost: phi is below 0.31 then.
+    // Fast path for the common case, in which phi is below 0.31.
     if (this.#state === 'up' && !broken && silentMs < acceptablePauseMs) return nothing;
     const tooLong = silentMs >= pausesMax * acceptablePauseMs;
     const phi = this.phi(nowMs, retryBudget);
@@ -241,7 +235,7 @@ export class PeerSuspicion {
     }
     if (!broken && !tooLong && phi < failedPhi) {
       this.#accusedMs = undefined;
-      // Its answers are about a silence that has ended.
+      // The probe's results would describe a silence that has ended.
       this.#probe = undefined;
       return nothing;
     }
@@ -265,7 +259,7 @@ export class PeerSuspicion {
     const untilMs = nowMs + this.#options.probeTimeoutMs * retryBudget;
     const silent = new Set(through);
     this.#probe = { untilMs, through, silent, reachedBy: undefined, over: false };
-    // Without helpers the time passes all the same: a broken connection may be mended in it.
+    // Wait for the probe timeout even without probers, because a broken connection may recover in that time.
     return through.length === 0 ? nothing : { kind: 'probe', through };
   }
 
@@ -274,11 +268,11 @@ export class PeerSuspicion {
     const silence = this.#silence(nowMs, retryBudget);
     const others =
       reachedBy !== undefined
-        ? `${reachedBy} reaches it, but this node has not for too long`
+        ? `${reachedBy} reaches it, but this node has been unable to for too long`
         : through.length === 0
-          ? 'no other node could be asked'
+          ? 'no other node was available to probe it'
           : through.length === 1
-            ? `${through[0]} does not reach it either`
+            ? `${through[0]} cannot reach it either`
             : `neither ${through.slice(0, -1).join(', ')} nor ${through.at(-1)} reaches it`;
     this.#probe = undefined;
     this.#accusedMs = undefined;
@@ -289,7 +283,7 @@ export class PeerSuspicion {
   #silence(nowMs: number, retryBudget: number): string {
     if (this.#bothBroken) return `both channels are broken (${this.#brokenBecause})`;
     const phi = this.phi(nowMs, retryBudget).toFixed(1);
-    return `no heartbeat answered for ${Math.round(this.#phi.silentMs(nowMs))} ms (phi ${phi})`;
+    return `no heartbeat response for ${Math.round(this.#phi.silentMs(nowMs))} ms (phi ${phi})`;
   }
 
   #change(to: PeerState, reason: string, nowMs: number): SuspicionStep {

@@ -1,6 +1,6 @@
 /**
- * A random model of clusters whose nodes change their release, lose their disks and hear of each other late: no node is ever sent a
- * record that it cannot read. Each rule is left out once, and then that must happen.
+ * A randomized model of nodes that change releases, lose their disks and receive gossip late. No node may ever receive a record
+ * that it can't read. Omitting any one rule must violate this invariant.
  */
 
 import { expect, test } from 'vitest';
@@ -10,19 +10,19 @@ import { formatIn, formatNews, formatToHold, formatToWrite } from './storage-for
 type Rule = 'held-by-all' | 'refuse-older' | 'adopt' | 'cut-older' | 'refuse-directory';
 
 interface Member {
-  /** Grows with every start. */
+  /** Increases with every start. */
   generation: number;
-  /** Of the release that runs. 0: none does. */
+  /** The newest format that the running release reads, or 0 if the node is down. */
   reads: number;
   holds: number;
   writes: number;
-  /** The newest record in the store. */
+  /** The format of the newest record in the store. */
   newest: number;
-  /** What the others have told of their stores, perhaps long ago. */
+  /** The gossip entries received from the other nodes, which may be stale. */
   readonly heard: (string | undefined)[];
 }
 
-/** Steps until a node is sent what it cannot read. `undefined`: that does not happen. */
+/** Returns the number of steps until a node receives a record that it can't read, or `undefined` if that never happens. */
 function run(seed: number, without: Rule | undefined): number | undefined {
   const random = new SeededRandom(seed);
   const count = random.between(2, 4);
@@ -42,7 +42,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
     for (let other = 0; other < count; other++) links.delete(linkOf(at, other));
   };
   const steps: ((at: number, other: number) => boolean)[] = [
-    // Another release, or the same again.
+    // Restart with the same or a different release.
     (at) => {
       if (random.percent(70)) return false;
       stop(at);
@@ -57,7 +57,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       member.heard.fill(undefined);
       return member.newest > reads;
     },
-    // An empty disk.
+    // Replace the disk with an empty one.
     (at) => {
       if (random.percent(80)) return false;
       stop(at);
@@ -65,7 +65,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       members[at] = { ...empty(count, random.between(1, 3)), generation: generation + 1 };
       return false;
     },
-    // A greeting.
+    // Perform a handshake.
     (at, other) => {
       const [a, b] = [members[at] as Member, members[other] as Member];
       if (a.reads === 0 || b.reads === 0) return false;
@@ -76,7 +76,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       if (b.holds < a.holds) raise(other, a.holds);
       return false;
     },
-    // News, and what follows from them.
+    // Receive gossip and act on it.
     (at, other) => {
       const [a, b] = [members[at] as Member, members[other] as Member];
       if (a.reads === 0 || !links.has(linkOf(at, other))) return false;
@@ -96,13 +96,13 @@ function run(seed: number, without: Rule | undefined): number | undefined {
       member.writes = without === 'held-by-all' ? member.holds : formatToWrite(member, others, member.writes);
       return false;
     },
-    // A write.
+    // Write a record.
     (at) => {
       const member = members[at] as Member;
       if (member.reads > 0) member.newest = Math.max(member.newest, member.writes);
       return false;
     },
-    // A record travels.
+    // Replicate a record.
     (at, other) => {
       const [a, b] = [members[at] as Member, members[other] as Member];
       if (a.reads === 0 || b.reads === 0 || !links.has(linkOf(at, other))) return false;
@@ -129,13 +129,13 @@ test('no node is sent a record that it cannot read', () => {
 });
 
 test.each(['held-by-all', 'refuse-older', 'adopt', 'cut-older', 'refuse-directory'] as const)(
-  'without the rule %s one is',
+  'omitting the rule %s violates the invariant',
   (rule) => {
     expect(seeds.some((seed) => run(seed, rule) !== undefined)).toBe(true);
   },
 );
 
-test('a store keeps its format while any member is away, or may go back to a release that reads no other', () => {
+test('a store keeps its format while any member is down or could be downgraded to a release that reads only that format', () => {
   const own = { reads: 2, holds: 1 };
   expect(
     formatToHold(own, [
@@ -152,7 +152,7 @@ test('a store keeps its format while any member is away, or may go back to a rel
   ).toBe(2);
 });
 
-test('only news of the present process count', () => {
+test('only the gossip entry of the current process counts', () => {
   expect(formatIn(formatNews(2, 7), 7)).toBe(2);
   expect(formatIn(formatNews(2, 6), 7)).toBe(1);
   expect(formatIn(undefined, 7)).toBe(1);

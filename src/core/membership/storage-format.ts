@@ -1,20 +1,21 @@
 /**
- * When a cluster begins to write a new storage format. No node may ever be sent what it cannot read, and while any member runs an
- * earlier release everybody may still go back to that one.
+ * Decides when a cluster starts writing a new storage format. A node must never receive a record that it can't read, and every node
+ * must be able to downgrade as long as any member runs an older release.
  *
- * It takes two steps, without a leader. Once every member reads the new format, each raises the format of its store: from then on
- * an earlier release refuses the data directory, and the node talks to nobody who cannot read the format. Once every member's store
- * has it, anybody may write it. A store that begins empty later takes the format of the first node that it talks to.
+ * The switch has two steps and needs no leader. Once every member can read the new format, each member raises the format of its
+ * store. From then on, older releases reject its data directory, and the node rejects peers that can't read the format. Once every
+ * store has the format, any node may write it. A store that is created later adopts the format of the first peer that it connects
+ * to.
  */
 
 export interface StorageFormats {
-  /** The newest that the member's release reads. */
+  /** The newest format that the member's release can read. */
   readonly reads: number;
-  /** Of its store: nothing in it is newer. */
+  /** The format of the member's store, which contains nothing newer. */
   readonly holds: number;
 }
 
-/** The format that every release reads. */
+/** The format that every release can read. */
 export const firstFormat = 1;
 
 /**
@@ -36,14 +37,15 @@ export function targetFormat(
   return Math.max(firstFormat, ...adoptable.map(({ format }) => format));
 }
 
-/** What a process tells of its store's format by gossip. `generation`: of the process. `written`: the newest that it may write. */
+/** Encodes the gossip entry for a store's format. `written` is the newest format that this process may write. */
 export function formatNews(format: number, generation: number, written: number = firstFormat): string {
   return written > firstFormat ? `${format} ${generation} ${written}` : `${format} ${generation}`;
 }
 
 /**
- * The newest format that a member may write, by its news. If one may, all may: every store had the format then, and those that came later
- * have taken it. So news of an earlier process count, too. Earlier releases do not tell.
+ * Returns the newest format that a member may write, according to its gossip entry. Older releases omit it. If one member may write
+ * a format, all may: every store had the format at that time, and later stores have adopted it. So an entry from an earlier process
+ * counts too.
  */
 export function writtenIn(news: string | undefined): number {
   const written = Number((news ?? '').split(' ')[2]);
@@ -51,26 +53,26 @@ export function writtenIn(news: string | undefined): number {
 }
 
 /**
- * The format of a member's store, by its news. News of an earlier process don't count, because its store may have been another.
- * Releases that tell nothing have the first format.
+ * Returns the format of a member's store, according to its gossip entry. An entry from an earlier process is ignored, because that
+ * process may have had a different store. Releases that publish no entry have the first format.
  */
 export function formatIn(news: string | undefined, generation: number): number {
   const [format, teller] = (news ?? '').split(' ').map(Number);
   return teller === generation && Number.isSafeInteger(format) ? (format as number) : firstFormat;
 }
 
-/** The format to which a store is raised. `others`: all other members; `undefined` for one that is not up. */
+/** Returns the format to raise this store to. `others` has an element for every other member, which is `undefined` if it's down. */
 export function formatToHold(own: StorageFormats, others: readonly (StorageFormats | undefined)[]): number {
   let readByAll = own.reads;
   for (const other of others) {
-    // It may come back with an earlier release.
+    // The member may come back with an older release.
     if (other === undefined) return own.holds;
     readByAll = Math.min(readByAll, other.reads);
   }
   return Math.max(own.holds, readByAll);
 }
 
-/** The newest format that may be written. Once true, it stays so: `before` is what was found earlier. */
+/** Returns the newest format that may be written. The result never decreases: `before` is the previous result. */
 export function formatToWrite(
   own: StorageFormats,
   others: readonly (StorageFormats | undefined)[],

@@ -1,26 +1,24 @@
 /**
- * A process of a node over its data store, as its greeting names it, and which of two such processes is the later one. A node that
- * lost its power, or the network, leaves connections behind that look alive for some seconds, and frames of a process that is gone may
- * arrive after those of the one that followed it.
+ * Identifies and orders the processes of a node by their handshakes. After a power or network failure, old connections look alive
+ * for a few seconds, and frames from a dead process may arrive after frames from its successor.
  */
 
-/** One process over one data store. */
 export interface StoreProcess {
   readonly replicaId: number;
-  /** Of the process: when it started, by its wall clock. */
+  /** The wall-clock time at which the process started. */
   readonly generation: number;
-  /** The time mark that the store held when the process opened it. 0: none yet. */
+  /** The store's watermark when the process opened it, or 0 if it had none. */
   readonly openedAtMark: number;
 }
 
-/** A store that greets: its process, and whose data it holds besides its own. */
+/** Adds the previous identity of a store that was copied or rolled back. */
 export interface HandshakeStore extends StoreProcess {
-  /** 0: it always had its id. */
+  /** 0 if the store has never changed its ID. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
 }
 
-/** Whether two greetings came from one process. A process has its store to itself, so the store has not changed behind it. */
+/** Returns true if two handshakes came from one process, which has had exclusive use of its store in between. */
 export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
   return (
     one.replicaId === other.replicaId &&
@@ -30,12 +28,13 @@ export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
 }
 
 /**
- * Whether the process `one` started before `other`, both of one node. Their stores say it, where they can. Processes of one store
- * are ordered by the mark that it held when they opened it: every start that serves stores a greater one. Equal marks, of a start
- * that died before it had stored its own: false. A store that took a new replica id names the one that it had before, and is taken
- * for the later one; that the disk of before was put back later is not seen here. The wall clock, which may have been put
- * back in between, has no part in that. Only of stores that know nothing of each other (one was emptied or replaced), and of
- * one that had no mark yet, the wall clock at the start decides.
+ * Returns true if the process `one` started before `other` on the same node. The wall clock may have moved back, so it's the last
+ * resort:
+ *
+ * - Processes of the same store are ordered by `openedAtMark`, because every process stores a greater watermark before it
+ *   serves. Equal watermarks mean that a process died before storing its own, and return false.
+ * - A store that names the other's replica ID as its former ID counts as later. This misses a later return to the old disk.
+ * - The start times decide if the stores are unrelated (one was emptied or replaced), or if the store had no watermark yet.
  */
 export function startedBefore(
   one: Omit<HandshakeStore, 'formerMark'>,

@@ -1,4 +1,4 @@
-/** The rules for when a node may use its data directory, and when it must give the directory up. */
+/** The rules that decide whether a node may keep using its data directory. */
 
 import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import { hasTransferredAllData } from '../cluster-map/removal.ts';
@@ -52,14 +52,14 @@ export function judgesOf(
     return {
       judges: new Set(store.layoutWitnesses),
       assessment:
-        'are up under the same configuration. It has no data and was started under another layout than before, and a node that has ' +
-        'data refuses to. If they do not start, stop all nodes and undo the change of members, zones, weights or replication',
+        'are up with the same configuration. This node has no data and was started with a different layout than before, which a node ' +
+        'with data would reject. If they do not start, stop all nodes and undo the change to members, zones, weights or replication',
     };
   }
   return {
     judges: store.former === undefined ? new Set() : layout.sharingNodes,
     assessment:
-      'have seen that its data, which came under another replica id, are not older than deletions that were forgotten. If one of them ' +
-      'will not come back, stop this node, and start it with an empty data directory',
+      'have confirmed that its data, which was written under another replica ID, does not predate garbage-collected deletions. If one of them ' +
+      'is permanently down, stop this node and restart it with an empty data directory',
   };
 }

@@ -17,11 +17,11 @@ const theirs = { ...ours, origin: 'theirs' };
 
 test.each([
   ['an emptied node finds the members that replaced the ones it knows', emptied, ours, true],
-  ['an emptied node that has also moved does too', emptied, theirs, true],
+  ['an emptied node that has also moved finds its cluster', emptied, theirs, true],
   ['a node with data that reaches no member follows its own cluster', isolated, ours, true],
   ['a node with data never follows another cluster', isolated, theirs, false],
   [
-    'neither does a node that has served since its first start',
+    'a node that has served since its first start never follows another cluster',
     { ...emptied, hasMetMember: true },
     theirs,
     false,

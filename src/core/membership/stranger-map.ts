@@ -1,7 +1,7 @@
 /**
- * Whether a node may adopt a newer cluster map from a node that it does not accept as a member. That is how a node finds its
- * cluster after all the members it knows were replaced. But the stranger may belong to another cluster with the same id, or to a
- * clone of this one, and adopting its map would replace this cluster's members, buckets and permissions.
+ * Decides whether a node may adopt a newer cluster map from a nonmember. This lets a node find its cluster after all the members
+ * that it knows were replaced. But the nonmember may belong to another cluster with the same ID, or to a clone of this one, and
+ * adopting its map would replace this cluster's members, buckets and permissions.
  */
 
 import { type ClusterMap, membersOf } from '../cluster-map/cluster-map.ts';
@@ -23,7 +23,7 @@ export function mayAdoptMap(node: NodeSituation, stranger: NodeId, offered: Know
   const members = membersOf(offered).map(({ id }) => id);
   if (offered.partitions !== node.map.partitions || !members.includes(stranger)) return false;
   const isFresh = node.isNewStore && node.map.number === 1;
-  // A node that reaches its own cluster gets new maps from there. Several emptied nodes may only have found each other.
+  // A node that can reach its cluster gets new maps from it. But several emptied nodes may have found only each other.
   if (offered.origin === node.map.origin) return isFresh || !node.isAnyMemberUp;
   // The origin includes addresses, so it differs for an emptied node that has also moved.
   return isFresh && !node.hasMetMember && !node.isAnyMemberUp && members.includes(node.self);

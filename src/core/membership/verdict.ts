@@ -1,35 +1,31 @@
 /**
- * What a node says of another one that it listens to, for those who do not listen to it themselves, and for the accused
- * (SWIM: Das, Gupta, Motivala, DSN 2002, section 4.2: suspicion, incarnations and refutation).
+ * A verdict is a node's report that a peer it monitors is suspect or failed. Gossip carries it to the nodes that don't monitor that
+ * peer, and to the peer itself, which can refute it (SWIM: Das, Gupta, Motivala, DSN 2002, section 4.2).
  *
- * Verdicts are hearsay: they decide nothing where a node hears for itself, and they never feed its phi.
+ * Verdicts are secondhand, so they never determine the state or the phi of a directly monitored peer.
  */
 
-/** A node that was found silent. One that is up has no verdict. */
+/** There is no verdict for a node that is up. */
 export interface Verdict {
-  /** Whom it is about. */
+  /** The suspected node. */
   readonly node: string;
   readonly state: 'suspect' | 'failed';
-  /** The incarnation of the accused that it is about. Void once the accused has announced a higher one. */
+  /** The incarnation of the suspected node. Announcing a higher one invalidates the verdict. */
   readonly incarnation: number;
 }
 
-/** A verdict of another node. */
 export interface HeardVerdict extends Verdict {
-  /** Who said it. */
+  /** The node that published the verdict. */
   readonly by: string;
 }
 
-/** At most so many verdicts are published at once: a node listens to no more than this itself. */
+/** The maximum number of verdicts that a node publishes. A node never monitors more peers than this. */
 export const verdictsMax = 64;
 
-/** So many watchers must say `failed` before somebody who does not listen himself believes it: one may be cut off alone. */
+/** The number of `failed` verdicts needed to fail an unmonitored peer. A single monitor may itself be partitioned. */
 export const believedFrom = 2;
 
-/**
- * The state of a node that this node does not listen to itself. Verdicts about older incarnations, and those of nodes that
- * are not believed (`credible`), do not count.
- */
+/** Returns the state of an unmonitored peer. Ignores verdicts about older incarnations and from nodes that aren't `credible`. */
 export function stateByVerdicts(
   verdicts: Iterable<HeardVerdict>,
   incarnation: number,

@@ -1,11 +1,10 @@
 /**
- * Whom a node listens to itself. In a small cluster everybody; in a large one its neighbours on a circle ordered by a hash of
- * the names, half of them on either side: every node then listens to so many and is listened to by as many, the same ones,
- * two neighbours have most of their own neighbours in common (who are asked to probe), and a node that joins or leaves changes
- * only the lists around it.
+ * Selects the peers that a node monitors directly. In a large cluster, these are its nearest neighbors in both directions on a ring
+ * of hashed node IDs. Monitoring is therefore symmetric, neighbors share most of their peers (which serve as indirect probers), and
+ * a node that joins or leaves affects only the nodes near it.
  */
 
-/** The nodes that `self` listens to, sorted: all others where `members` are at most twice `watchedMax`, else `watchedMax` of them. */
+/** Returns `watchedMax` peers in sorted order, or all peers if there are at most 2 * `watchedMax` members. */
 export function watchedSubset(
   self: string,
   members: readonly string[],
@@ -26,7 +25,7 @@ export function watchedSubset(
   return watched.sort();
 }
 
-/** FNV-1a, 32 bits, and a last stir, because names that differ in their end only would lie side by side. */
+/** 32-bit FNV-1a with a final mixing step, without which names that differ only in their suffix would be adjacent. */
 function placeOf(name: string): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < name.length; i++) hash = Math.imul(hash ^ name.charCodeAt(i), 0x01000193);

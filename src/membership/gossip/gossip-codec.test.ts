@@ -9,7 +9,7 @@ const members = ['n1', 'n2', 'n3', 'n10'];
 const codec = new GossipCodec(members);
 
 const number53 = fc.oneof(fc.nat(300), fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }));
-// A grapheme may have many bytes, and names of nodes and keys have at most 64.
+// A grapheme can take many bytes, and node IDs and keys are limited to 64.
 const name = fc
   .string({ unit: 'grapheme', minLength: 1, maxLength: 12 })
   .filter((name) => Buffer.byteLength(name) <= 64);
@@ -42,7 +42,7 @@ function deltasMessage(list: readonly MemberDelta[]) {
 
 const hello = Hello.fromPartial({ protocolVersion: 2, nodeId: 'n1', clusterId: 'test', generation: 17 });
 
-test('requests are the bytes of the generated code, and are read back', () => {
+test('requests match the generated encoder and round-trip', () => {
   fc.assert(
     fc.property(digests, deltas, fc.boolean(), (digests, deltas, sendsHandshake) => {
       const handshake = sendsHandshake ? hello : undefined;
@@ -61,7 +61,7 @@ test('requests are the bytes of the generated code, and are read back', () => {
   );
 });
 
-test('responses are the bytes of the generated code, and are read back', () => {
+test('responses match the generated encoder and round-trip', () => {
   const handshake = HelloReply.fromPartial({ accepted: true, self: hello });
   fc.assert(
     fc.property(digests, deltas, (wanted, deltas) => {
@@ -80,7 +80,7 @@ test('responses are the bytes of the generated code, and are read back', () => {
   );
 });
 
-test('bytes that are no frame are refused as malformed, whatever they are', () => {
+test('rejects arbitrary invalid bytes as malformed', () => {
   const valid = codec.encodeRequest({
     hello,
     digests: codec.encodeDigests([{ node: 'n2', generation: 1e15, version: 3 }]),
@@ -105,7 +105,7 @@ test('bytes that are no frame are refused as malformed, whatever they are', () =
   expect(rejected).toBeGreaterThan(100);
 });
 
-test('what exceeds the bounds is refused', () => {
+test('rejects frames that exceed the limits', () => {
   const ofEntry = (key: string, value: string, version = 1): Uint8Array =>
     GossipRequest.encode({
       hello: undefined,

@@ -1,8 +1,7 @@
 /**
- * Frames of gossip. The bytes are those of `GossipRequest` and `GossipResponse` in peer.proto (`gossip-codec.test.ts` checks that
- * against the generated code), but they are written and read in one pass. Every second a node of a large cluster sends what it
- * knows of a thousand members and gets the same from another node, and mostly nothing is new. So digests stay encoded and are
- * first compared with this node's own.
+ * A single-pass codec for `GossipRequest` and `GossipResponse` in peer.proto. `gossip-codec.test.ts` checks it against the
+ * generated code. In a large cluster, a node exchanges the digests of a thousand members every second, and usually nothing has
+ * changed. Received digests therefore stay encoded until they have been compared with this node's own.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -21,25 +20,25 @@ import {
 import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 import { FrameWriter } from '../../peer-link/frame-writer.ts';
 
-/** The content of a frame in either direction. Digests are still encoded: {@link GossipCodec.decodeDigests}. */
+/** A frame in either direction. Its digests are still encoded (see {@link GossipCodec.decodeDigests}). */
 export interface GossipFrame<Handshake> {
   readonly hello?: Handshake | undefined;
   readonly digests?: Uint8Array | undefined;
   readonly deltas?: readonly MemberDelta[] | undefined;
 }
 
-/** More members than any cluster has. A frame with more is refused. */
+/** Frames with more members than this are rejected. No cluster is this large. */
 const membersMax = 16_384;
-/** Texts that are stored once for all entries that contain them: keys, zones, versions. */
+/** Limits on interning the strings that many entries share, such as keys, zones and versions. */
 const sharedMax = 1_024;
 const sharedCharactersMax = 32;
 
-/** Encodes and decodes for a node that knows these members. Their names are compared and not decoded. */
+/** Matches the names of known members by their bytes, to avoid decoding them. */
 export class GossipCodec {
-  /** The members and their names in UTF-8, in the usual order of digests. */
+  /** The members and their concatenated UTF-8 names, in the usual order of digests. */
   #nodes: readonly string[] = [];
   #names: Uint8Array = new Uint8Array();
-  /** For each member, the end of its name in the list of all names. */
+  /** The offset in `#names` at which each name ends. */
   #nameEnds: Uint32Array = new Uint32Array();
   readonly #shared = new Map<string, string>();
 
@@ -47,7 +46,6 @@ export class GossipCodec {
     this.setMembers(members);
   }
 
-  /** These are the members from now on. */
   setMembers(members: readonly string[]): void {
     this.#nodes = [...members].sort();
     this.#names = Buffer.from(this.#nodes.join(''));
@@ -58,7 +56,7 @@ export class GossipCodec {
     });
   }
 
-  /** The body of a `Digests`. */
+  /** Encodes the body of a `Digests` message. */
   encodeDigests(digests: readonly MemberDigest[]): Uint8Array {
     let size = 0;
     for (const digest of digests) size += digestBytes(digest);
@@ -73,14 +71,14 @@ export class GossipCodec {
     return writer.finish();
   }
 
-  /** The digests of a frame. Throws MalformedError. */
+  /** Throws MalformedError. */
   decodeDigests(bytes: Uint8Array): readonly MemberDigest[] {
     const reader = new FrameReader(bytes);
     const digests: MemberDigest[] = [];
     let expected = 0;
     while (reader.more()) {
       if (!reader.field(1, lengthDelimited)) continue;
-      if (digests.length === membersMax) throw new MalformedError('digests of too many members');
+      if (digests.length === membersMax) throw new MalformedError('digests for too many members');
       const outer = reader.enter();
       let node = '';
       let generation = 0;
@@ -105,13 +103,12 @@ export class GossipCodec {
     return digests;
   }
 
-  /** A `GossipRequest`. */
   encodeRequest({ hello, digests, deltas }: GossipFrame<Hello>): Uint8Array {
     const handshake = hello === undefined ? undefined : Hello.encode(hello).finish();
     return encodeFrame(handshake, digests, deltas);
   }
 
-  /** A `GossipResponse`. Its digests name what the answering node wants. */
+  /** The digests of a response identify the entries that the responding node wants. */
   encodeResponse({ hello, digests, deltas }: GossipFrame<HelloReply>): Uint8Array {
     const handshake = hello === undefined ? undefined : HelloReply.encode(hello).finish();
     return encodeFrame(handshake, deltas, digests);
@@ -142,7 +139,7 @@ export class GossipCodec {
     const deltas: MemberDelta[] = [];
     while (reader.more()) {
       if (!reader.field(1, lengthDelimited)) continue;
-      if (deltas.length === membersMax) throw new MalformedError('deltas of too many members');
+      if (deltas.length === membersMax) throw new MalformedError('deltas for too many members');
       const outer = reader.enter();
       let node = '';
       let generation = 0;
@@ -151,7 +148,7 @@ export class GossipCodec {
         if (reader.field(1, lengthDelimited)) node = this.#share(reader.text(keyBytesMax));
         else if (reader.field(2, varint)) generation = reader.number();
         else if (reader.field(3, lengthDelimited)) {
-          if (entries.length === entriesMax) throw new MalformedError('too many entries of a member');
+          if (entries.length === entriesMax) throw new MalformedError('too many entries for one member');
           entries.push(this.#decodeEntry(reader));
         }
       }
@@ -188,7 +185,7 @@ export class GossipCodec {
 
 const varint = 0;
 const lengthDelimited = 2;
-/** A tag and a 32-bit length. */
+/** The size of a tag plus a 32-bit length. */
 const fieldHeaderBytesMax = 6;
 
 type Content = Uint8Array | readonly MemberDelta[] | undefined;
@@ -252,13 +249,13 @@ function handshakeOf<T>(message: { decode(bytes: Uint8Array): T }, bytes: Uint8A
   try {
     return message.decode(bytes);
   } catch (cause) {
-    throw new MalformedError('the greeting does not decode', { cause });
+    throw new MalformedError('a handshake that cannot be decoded', { cause });
   }
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
-/** Reads protobuf in place. Fields that are not asked for are skipped. */
+/** Reads protobuf in place, skipping the fields that the caller doesn't request. */
 class FrameReader {
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -271,7 +268,7 @@ class FrameReader {
     this.#end = bytes.length;
   }
 
-  /** Whether this message has another field. Skips the last one if it was not read. */
+  /** Returns true if the message has another field. Skips the previous field if it wasn't read. */
   more(): boolean {
     if (this.#tag !== 0) this.#skip();
     if (this.#at === this.#end) return false;
@@ -280,14 +277,14 @@ class FrameReader {
     return true;
   }
 
-  /** Whether the next field is this one. If so, the caller must read it. */
+  /** Returns true if the next field matches, in which case the caller must read it. */
   field(number: number, wireType: number): boolean {
     if (this.#tag !== number * 8 + wireType) return false;
     this.#tag = 0;
     return true;
   }
 
-  /** Enters a nested message. Returns a value for `leave`. */
+  /** Enters a nested message, and returns the value to pass to `leave`. */
   enter(): number {
     const outer = this.#end;
     this.#end = this.#lengthEnd();
@@ -304,11 +301,11 @@ class FrameReader {
 
   text(bytesMax: number): string {
     const bytes = this.view();
-    if (bytes.length > bytesMax) throw new MalformedError(`a text of more than ${bytesMax} bytes`);
+    if (bytes.length > bytesMax) throw new MalformedError(`a string of more than ${bytesMax} bytes`);
     try {
       return utf8.decode(bytes);
     } catch (cause) {
-      throw new MalformedError('a text that is not UTF-8', { cause });
+      throw new MalformedError('a string that is not valid UTF-8', { cause });
     }
   }
 
@@ -319,7 +316,7 @@ class FrameReader {
     return view;
   }
 
-  /** Reads the next text if it equals this part of `expected`. Otherwise does nothing. */
+  /** Consumes the next string only if it equals the given range of `expected`. */
   skipIf(expected: Uint8Array, from: number, to: number): boolean {
     const length = to - from;
     const at = this.#at + 1;
@@ -345,7 +342,7 @@ class FrameReader {
     else if (wireType === 1 || wireType === 5) {
       this.#at += wireType === 1 ? 8 : 4;
       if (this.#at > this.#end) throw new MalformedError('truncated');
-    } else throw new MalformedError(`wire type ${wireType}`);
+    } else throw new MalformedError(`unsupported wire type ${wireType}`);
   }
 
   #varint(): number {

@@ -1,34 +1,29 @@
-/**
- * What both ends of a gossip stream do: compare digests, send what the other lacks, and take what it sends. Each node has one,
- * whoever opened the stream.
- */
+/** Compares digests and exchanges deltas. A node has one instance, which serves both incoming and outgoing streams. */
 
 import type { MemberDelta } from '../../core/membership/gossip-message.ts';
 import type { GossipState, GossipStateCounters, MemberNews } from '../../core/membership/gossip-state.ts';
 import type { Env } from '../../env/env.ts';
 import type { GossipCodec } from './gossip-codec.ts';
 
-/** What gossip has done and refused. The numbers only grow. */
+/** Cumulative gossip statistics. */
 export interface GossipCounters extends Readonly<GossipStateCounters> {
-  /** Rounds that this node began. */
   readonly rounds: number;
-  /** Exchanges that this node began and the other end answered. */
+  /** Exchanges that this node started and that got a response. */
   readonly exchanges: number;
-  /** Exchanges that this node began and that failed because the peer was unreachable, refused, or was too slow. */
+  /** Exchanges that this node started and that failed because the peer was unreachable, rejected it or timed out. */
   readonly exchangesFailed: number;
-  /** Entries of others that were new. */
+  /** New entries received from other nodes. */
   readonly entriesLearned: number;
   readonly bytesSent: number;
   readonly bytesReceived: number;
-  /** Refused greetings, by either side: other clusters, unknown senders, other configurations. */
+  /** Handshakes that either side rejected because of a different cluster, an unknown sender or a different configuration. */
   readonly refused: number;
-  /** Invalid frames. Each of them ended its stream. */
+  /** Invalid frames, each of which closed its stream. */
   readonly malformedFrames: number;
 }
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** What an exchange needs. */
 export interface GossipExchangeDependencies {
   readonly env: Env;
   readonly state: GossipState;
@@ -37,10 +32,9 @@ export interface GossipExchangeDependencies {
   readonly onNews: (news: readonly MemberNews[]) => void;
 }
 
-/** The part of each message that is reserved for the greeting, tags and lengths. */
+/** The space in each message that is reserved for the handshake, tags and lengths. */
 const envelopeBytes = 2 * 1024;
 
-/** The answers of one node. */
 export class GossipExchange {
   readonly codec: GossipCodec;
   readonly counted: Writable<Omit<GossipCounters, keyof GossipStateCounters>> = {
@@ -63,25 +57,24 @@ export class GossipExchange {
     this.#bodyBytesMax = options.messageBytesMax - envelopeBytes;
   }
 
-  /** A copy of the counters of this node. */
   get counters(): GossipCounters {
     return { ...this.#deps.state.counters, ...this.counted };
   }
 
-  /** How far this node knows its members, encoded. */
+  /** Returns this node's encoded digests. */
   digests(): Uint8Array {
     const { state } = this.#deps;
     if (this.#digests?.revision === state.revision) return this.#digests.bytes;
     const digests = state.digests(this.#bodyBytesMax, this.#from());
     const bytes = this.codec.encodeDigests(digests);
-    // If a message cannot hold all digests, each message contains other ones.
+    // Don't cache a partial list, so that the next message covers different members.
     this.#digests = digests.length === state.memberCount ? { revision: state.revision, bytes } : undefined;
     return bytes;
   }
 
-  /** The answer to encoded digests. Throws MalformedError. */
+  /** Builds the response to a peer's encoded digests. Throws MalformedError. */
   response(theirs: Uint8Array): { readonly digests?: Uint8Array; readonly deltas?: readonly MemberDelta[] } {
-    // In a quiet cluster both nodes know the same, and nothing has to be read.
+    // In a quiet cluster the digests are identical, so there is no need to decode them.
     if (Buffer.compare(theirs, this.digests()) === 0) return {};
     const { state, env } = this.#deps;
     const { wanted, deltas } = state.response(
@@ -96,7 +89,7 @@ export class GossipExchange {
     };
   }
 
-  /** What the other end wants, according to its encoded digests. Throws MalformedError. */
+  /** Returns the deltas that a peer requested with its encoded digests. Throws MalformedError. */
   give(wanted: Uint8Array): readonly MemberDelta[] {
     const { state, env } = this.#deps;
     return state.deltas(
@@ -115,7 +108,7 @@ export class GossipExchange {
     onNews(news);
   }
 
-  /** The member to begin with if not all fit. */
+  /** Returns a random starting offset for messages that can't hold every member. */
   #from(): number {
     return Math.floor(this.#deps.env.random.fraction() * 1_000_000);
   }

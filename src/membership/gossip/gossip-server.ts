@@ -16,7 +16,6 @@ export class GossipServer {
     this.#exchange = deps.exchange;
   }
 
-  /** Serves a `gossip` stream. */
   accept(stream: FrameStream): void {
     if (!this.acceptor.accept(stream)) return;
     const { counted } = this.#exchange;

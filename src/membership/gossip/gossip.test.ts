@@ -96,7 +96,7 @@ function names(count: number): string[] {
   return Array.from({ length: count }, (_, i) => `n${i + 1}`);
 }
 
-test('what each node says of itself reaches all others within a few rounds', async () => {
+test('the state of each node reaches all other nodes within a few rounds', async () => {
   const { env, members, join } = world(names(12));
   const joined = await Promise.all(members.map((node) => join(node)));
   for (const { gossip } of joined) gossip.start();
@@ -114,7 +114,7 @@ test('what each node says of itself reaches all others within a few rounds', asy
   }
 });
 
-test('news that one message cannot hold come in several, oldest first', async () => {
+test('entries that do not fit in one message arrive in several, oldest first', async () => {
   const { env, join } = world(names(2));
   const a = await join('n1', { messageBytesMax: 16 * 1024 });
   const b = await join('n2', { messageBytesMax: 16 * 1024 });
@@ -131,9 +131,9 @@ test('news that one message cannot hold come in several, oldest first', async ()
   expect(b.state.entriesOf('n1')).toEqual(a.state.entriesOf('n1'));
 });
 
-test('a foreign cluster, an unknown sender and another configuration are refused, on either side, and counted', async () => {
+test('both sides reject and count a different cluster, an unknown sender and a different configuration', async () => {
   for (const [change, reason] of [
-    [{ clusterId: 'other' }, /cluster ids differ/],
+    [{ clusterId: 'other' }, /cluster IDs differ/],
     [{ nodeId: 'n9' }, /not a member/],
     [{ configuration: '{"a":1}' }, /configurations differ/],
   ] as const) {
@@ -153,7 +153,7 @@ test('a foreign cluster, an unknown sender and another configuration are refused
   }
 });
 
-test('whoever answers at the address of another node is not believed', async () => {
+test('rejects a node that responds at the address of another node', async () => {
   const { env, join } = world(names(2));
   const a = await join('n1');
   await join('n2', { hello: { nodeId: 'n1' } });
@@ -163,7 +163,7 @@ test('whoever answers at the address of another node is not believed', async () 
   expect(a.exchange.counters.exchanges).toBe(0);
 });
 
-test('a node that is failed is asked now and then, and a seed more often than others', async () => {
+test('contacts failed nodes occasionally, and seeds more often than other nodes', async () => {
   const { env, members, join } = world(names(10));
   const joined = await Promise.all(
     members.map((node) => join(node, { options: { seeds: ['n1', 'n2', 'n3'] } })),
@@ -182,14 +182,14 @@ test('a node that is failed is asked now and then, and a seed more often than ot
   }
   env.advance(1_000_000);
   const count = (node: string): number => asked.get(node) ?? 0;
-  // Each of seven others 1,000 / 7 times; a failed one 1,000 x 2 / 8 / 2 times; seeds in between once more.
+  // Expect 1,000 / 7 rounds for each of the seven other nodes, 1,000 x 2 / 8 / 2 for a failed node, and extra rounds for seeds.
   expect(count('n5')).toBeGreaterThan(90);
   expect(count('n9')).toBeGreaterThan(70);
   expect(count('n9')).toBeLessThan(200);
   expect(count('n2')).toBeGreaterThan(1.3 * count('n5'));
 });
 
-test('a peer that takes exchanges and never answers costs one stream, and the round goes on', async () => {
+test('a peer that never responds ties up one stream and does not block later rounds', async () => {
   const { env, network, join, portOf } = world(names(3));
   const a = await join('n1');
   await join('n2');
@@ -202,7 +202,7 @@ test('a peer that takes exchanges and never answers costs one stream, and the ro
   expect(a.gossip.streams).toBeLessThanOrEqual(2);
 });
 
-test('streams are bounded, the longest unused one makes room, and idle ones are closed', async () => {
+test('limits streams, evicts the least recently used one, and closes idle ones', async () => {
   const { env, members, join } = world(names(12));
   const joined = await Promise.all(
     members.map((node) => join(node, { options: { streamsMax: 4, idleMsMax: 5_000 } })),
@@ -223,7 +223,7 @@ test('streams are bounded, the longest unused one makes room, and idle ones are 
   expect(env.timersPending).toBe(0);
 });
 
-test('callers that do not greet in time, and those that are too many, are closed', async () => {
+test('disconnects callers that miss the handshake timeout or exceed the stream limit', async () => {
   const { env, network, join, portOf } = world(names(2));
   const b = await join('n2', { server: { streamsMax: 2 } });
   const closed: number[] = [];

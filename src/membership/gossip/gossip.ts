@@ -1,7 +1,7 @@
 /**
- * Rounds of gossip on the gossip channel (Scuttlebutt, see core/membership/gossip-state.ts). Once in each interval this node
- * tells another one how much it knows about all members. The answer brings what this node lacks, and asks for what the other
- * lacks. Streams stay open for a while, because in a small cluster the same peers meet again and again.
+ * Runs gossip rounds (Scuttlebutt, see core/membership/gossip-state.ts). In each round, this node sends its digests to a peer. The
+ * response contains the entries that this node lacks, and requests those that the peer lacks. Streams stay open for a while,
+ * because in a small cluster the same peers are chosen repeatedly.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -14,54 +14,50 @@ import { firstOccurrences, handshakeTimeoutMs } from '../../peer-link/hello.ts';
 import type { GossipFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
-/** Another member, and where it listens. */
 export interface GossipPeer {
   readonly node: string;
   readonly host: string;
   readonly port: number;
 }
 
-/** What rounds need. */
 export interface GossipDependencies extends DialerDependencies {
   readonly exchange: GossipExchange;
-  /** Whether a peer counts as failed. Such peers are asked only rarely. Called again after `partnersChanged`. */
+  /** Failed peers are contacted only rarely. The results are cached until `partnersChanged` is called. */
   readonly isFailed: (node: string) => boolean;
-  /** Called once for each different reason for which a peer refuses to talk. */
+  /** Called once for each distinct reason for a rejected handshake. */
   readonly onRejected?: ((node: string, reason: string) => void) | undefined;
 }
 
-/** With whom, and how often. */
 export interface GossipOptions {
-  /** All other members. They and the seeds may change: see `setPeers`. */
+  /** All other members. `setPeers` updates the peers and the seeds. */
   readonly peers: readonly GossipPeer[];
-  /** Members that are asked a little more often than others. If this node is among them, that has no effect. */
+  /** Members that are contacted slightly more often than the rest. This node is ignored if it's listed. */
   readonly seeds: readonly string[];
-  /** Default 1 s. A shorter interval spreads news faster, but each exchange has its cost. */
+  /** Default 1 s. A shorter interval spreads updates faster but causes more traffic. */
   readonly intervalMs?: number;
-  /** Streams that this node keeps open. Default 16. */
+  /** The maximum number of outgoing streams. Default 16. */
   readonly streamsMax?: number;
-  /** A stream without exchanges is closed after this. Default 60 s. */
+  /** How long an idle stream stays open. Default 60 s. */
   readonly idleMsMax?: number;
 }
 
-/** An exchange gets as much time as a handshake, because both take one round trip. Each round checks this limit. */
+/** An exchange has the same timeout as a handshake, because both take one round trip. Each round checks it. */
 const exchangeMsMax = handshakeTimeoutMs;
 
 interface Conversation {
   readonly peer: GossipPeer;
   readonly dialer: Dialer<GossipFrame<HelloReply>>;
-  /** When the last question was sent. `undefined`: it has been answered. */
+  /** The send time of the pending request, or `undefined` if there is none. */
   askedMs: number | undefined;
   usedMs: number;
 }
 
-/** Begins exchanges with others. */
 export class Gossip {
   readonly #deps: GossipDependencies;
   readonly #options: Required<GossipOptions>;
   #peers: ReadonlyMap<string, GossipPeer> = new Map();
   #seeds: readonly string[] = [];
-  /** By node. The one that was used last comes last. */
+  /** Keyed by node ID, least recently used first. */
   readonly #conversations = new Map<string, Conversation>();
   readonly #isNewRejection = firstOccurrences(100);
   #partners: { readonly up: readonly string[]; readonly failed: readonly string[] } | undefined;
@@ -76,12 +72,12 @@ export class Gossip {
       idleMsMax: 60_000,
       ...options,
     };
-    // A round may begin three exchanges, and each needs a stream.
-    assert(this.#options.streamsMax >= 3, 'gossip needs three streams at least');
+    // A round may start three exchanges, and each needs a stream.
+    assert(this.#options.streamsMax >= 3, 'gossip needs at least three streams');
     this.setPeers(options.peers, options.seeds);
   }
 
-  /** Sets all other members. Exchanges with nodes that are gone, or have another address, end. */
+  /** Replaces the list of other members. Closes the streams to nodes that have left or changed their address. */
   setPeers(peers: readonly GossipPeer[], seeds: readonly string[]): void {
     this.#peers = new Map(peers.map((peer) => [peer.node, peer]));
     this.#seeds = seeds.filter((seed) => this.#peers.has(seed));
@@ -93,13 +89,12 @@ export class Gossip {
     }
   }
 
-  /** Soon begins the first round, because a node that starts wants to know the others and be known. */
+  /** Schedules the first round early, so that a starting node quickly exchanges state with the cluster. */
   start(): void {
-    assert(this.#timer === undefined && !this.#closed, 'gossip is started once');
+    assert(this.#timer === undefined && !this.#closed, 'gossip can be started only once');
     this.#later(this.#options.intervalMs * 0.2);
   }
 
-  /** Begins no more rounds, and ends those under way. */
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
@@ -107,17 +102,17 @@ export class Gossip {
     this.#conversations.clear();
   }
 
-  /** Peers failed or came back. */
+  /** Must be called when a peer fails or recovers. */
   partnersChanged(): void {
     this.#partners = undefined;
   }
 
-  /** Streams that this node holds open. */
+  /** The number of open outgoing streams. */
   get streams(): number {
     return this.#conversations.size;
   }
 
-  /** Each pause is between half and one and a half times as long, so that nodes that start together do not stay in step. */
+  /** Schedules the next round with 50% jitter either way, so that nodes that start together don't stay synchronized. */
   #later(afterMs: number): void {
     const { env } = this.#deps;
     this.#timer = env.timers.after(afterMs * (0.5 + env.random.fraction()), () => this.#round());
@@ -159,7 +154,7 @@ export class Gossip {
 
   #begin(peer: GossipPeer): void {
     const known = this.#conversations.get(peer.node);
-    // The last exchange is still under way, and another would say the same.
+    // The previous exchange is still in flight, so another one would be redundant.
     if (known?.askedMs !== undefined) return;
     const { env, exchange } = this.#deps;
     if (known === undefined && !this.#makeRoom()) {
@@ -217,8 +212,7 @@ export class Gossip {
       if (conversation.askedMs === undefined) throw new MalformedError('a response without a request');
       conversation.askedMs = undefined;
       exchange.counted.exchanges++;
-      // Sending comes before taking. The digests describe this node's state as the peer saw it, and what the peer sends changes
-      // that state.
+      // Send before merging, because the peer's digests refer to this node's state before the merge.
       const given = digests === undefined ? [] : exchange.give(digests);
       if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
       if (deltas !== undefined) exchange.take(deltas);

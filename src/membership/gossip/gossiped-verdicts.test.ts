@@ -20,13 +20,13 @@ function watcher(self: string, generation = nowMicros): Watcher {
   return { state, board, news };
 }
 
-/** All that `from` knows goes to `to`. */
+/** Sends the whole state of `from` to `to`. */
 function tell(from: Watcher, to: Watcher): void {
   const { deltas } = from.state.response(to.state.digests(1e6, 0), 1e6, 0, nowMicros);
   to.board.noticed(to.state.merge(deltas, nowMicros));
 }
 
-test('a verdict reaches others through others, until it is taken back', () => {
+test('a verdict spreads transitively until it is withdrawn', () => {
   const [a, b, c] = [watcher('n1'), watcher('n2'), watcher('n3')];
   a.board.publish([{ node: 'n4', state: 'failed', incarnation: 3 }]);
   tell(a, b);
@@ -42,7 +42,7 @@ test('a verdict reaches others through others, until it is taken back', () => {
   expect(c.news.at(-1)).toEqual(['n3', 'n4']);
 });
 
-test('a node that is silent in its next life too is accused again', () => {
+test('a node that is still silent after a restart gets a new verdict', () => {
   const [a, c] = [watcher('n1'), watcher('n3')];
   tell(watcher('n2'), a);
   a.board.publish([{ node: 'n2', state: 'failed', incarnation: 0 }]);
@@ -59,7 +59,7 @@ test('a node that is silent in its next life too is accused again', () => {
   expect([...c.board.verdictsOn('n2')]).toEqual([]);
 });
 
-test('the accused announces a higher incarnation, and everybody hears of it', () => {
+test('a higher incarnation from the suspected node reaches every node', () => {
   const [a, b] = [watcher('n1'), watcher('n2')];
   a.board.publish([{ node: 'n2', state: 'suspect', incarnation: 0 }]);
   tell(a, b);
@@ -71,7 +71,7 @@ test('the accused announces a higher incarnation, and everybody hears of it', ()
   expect(a.news.at(-1)).toContain('n2');
 });
 
-test('what was said of an earlier life does not count for the next one, nor does its incarnation', () => {
+test('a restart invalidates the incarnation of a node and the verdicts about it', () => {
   const [a, b, c] = [watcher('n1'), watcher('n2'), watcher('n3')];
   b.board.announce(5);
   tell(b, a);
@@ -84,7 +84,7 @@ test('what was said of an earlier life does not count for the next one, nor does
   expect([...c.board.verdictsOn('n2')]).toEqual([]);
   expect(c.board.incarnationOf('n2')).toBe(0);
   expect(c.news.at(-1)).toContain('n2');
-  // And what a watcher said dies with the watcher.
+  // A restart also invalidates the verdicts that the node has published.
   b.board.publish([{ node: 'n4', state: 'failed', incarnation: 0 }]);
   tell(b, a);
   expect([...a.board.verdictsOn('n4')]).toHaveLength(1);
@@ -92,7 +92,7 @@ test('what was said of an earlier life does not count for the next one, nor does
   expect([...a.board.verdictsOn('n4')]).toEqual([]);
 });
 
-test('more than an entry holds is cut, suspicions first; words that make no sense are passed over', () => {
+test('truncates an oversized entry by dropping suspect verdicts first, and skips invalid items', () => {
   const long = Array.from({ length: 64 }, (_, i) => `${'n'.repeat(60)}${100 + i}`);
   const state = new GossipState({ self: 'n1', members: ['n1', 'n2', ...long], generation: nowMicros });
   const board = new GossipedVerdicts(state, 'n1');
@@ -108,7 +108,7 @@ test('more than an entry holds is cut, suspicions first; words that make no sens
   expect([...reader.board.verdictsOn('n3')]).toEqual([expect.objectContaining({ incarnation: 2 })]);
 });
 
-test('nothing counts that a former member has said', () => {
+test('discards the verdicts and incarnation of a former member', () => {
   const [a, b, c] = [watcher('n1'), watcher('n2'), watcher('n3')];
   b.board.announce(4);
   b.board.publish([{ node: 'n4', state: 'failed', incarnation: 0 }]);
@@ -120,7 +120,7 @@ test('nothing counts that a former member has said', () => {
   a.board.forget('n2');
   expect([...a.board.verdictsOn('n4')].map(({ by }) => by)).toEqual(['n3']);
   expect(a.board.incarnationOf('n2')).toBe(0);
-  // Should it come back, it is heard from the beginning.
+  // If the node rejoins, its entries are received from scratch.
   a.state.setMembers(['n1', 'n2', 'n3', 'n4']);
   tell(b, a);
   expect(a.board.incarnationOf('n2')).toBe(4);

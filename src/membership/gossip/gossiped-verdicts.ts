@@ -1,6 +1,6 @@
 /**
- * Publishes verdicts by gossip: each node's verdicts are one of its entries, and its incarnation is another. A verdict names the
- * generation of the accused besides its incarnation, so that no verdict outlives the process that it is about.
+ * Publishes a node's verdicts as one gossip entry, and its incarnation as another. A verdict includes the generation of the
+ * suspected node, so that it never outlives the process that it describes.
  */
 
 import { utf8Bytes, valueBytesMax } from '../../core/membership/gossip-message.ts';
@@ -8,16 +8,15 @@ import type { GossipState, MemberNews } from '../../core/membership/gossip-state
 import { type HeardVerdict, type Verdict, verdictsMax } from '../../core/membership/verdict.ts';
 import type { VerdictBoard } from './verdict-board.ts';
 
-/** The keys of the two entries. Part of the protocol. */
+/** These keys are part of the protocol. */
 const verdictsKey = 'verdicts';
 const incarnationKey = 'incarnation';
 
 interface Said extends HeardVerdict {
-  /** The generation of the accused that the accuser knew. 0: it knew none, so the verdict applies to any. */
+  /** The generation of the suspected node. If the author didn't know it, this is 0 and matches any generation. */
   readonly generation: number;
 }
 
-/** Reads and writes the entries of a `GossipState`. */
 export class GossipedVerdicts implements VerdictBoard {
   readonly #state: GossipState;
   readonly #self: string;
@@ -34,7 +33,7 @@ export class GossipedVerdicts implements VerdictBoard {
 
   publish(verdicts: readonly Verdict[]): void {
     this.#published = verdicts;
-    // Verdicts that change where others send their requests come first, in case not all fit.
+    // Put `failed` verdicts first in case the list is truncated, because they affect request routing.
     const words = [...verdicts]
       .sort((a, b) => (a.state === b.state ? 0 : a.state === 'failed' ? -1 : 1))
       .slice(0, verdictsMax)
@@ -47,8 +46,8 @@ export class GossipedVerdicts implements VerdictBoard {
   }
 
   /**
-   * Publishes this node's verdicts again. Must be called regularly: a verdict names a generation of the accused, so a node that
-   * has restarted and still does not answer needs a new one.
+   * Republishes this node's verdicts. Must be called periodically, because a peer that restarts and stays silent needs a verdict
+   * with its new generation.
    */
   refresh(): void {
     this.publish(this.#published);
@@ -76,11 +75,11 @@ export class GossipedVerdicts implements VerdictBoard {
     this.#listeners.push(listener);
   }
 
-  /** The entries of others have changed. */
+  /** Processes new gossip entries from other nodes. */
   noticed(news: readonly MemberNews[]): void {
     const touched = new Set<string>();
     for (const { node, restarted, entries } of news) {
-      // All verdicts about its earlier process are void, and so is what it had announced.
+      // A restart invalidates the node's incarnation and all verdicts about its previous process.
       if (restarted && (this.#incarnations.delete(node) || this.#byAccused.has(node))) touched.add(node);
       let announces = false;
       let accuses = restarted && this.#byAccuser.has(node);
@@ -107,26 +106,26 @@ export class GossipedVerdicts implements VerdictBoard {
     if (touched.size > 0) for (const listener of this.#listeners) listener(touched);
   }
 
-  /** The node is no longer a member, so nothing that it said counts. What others say about it ends when they forget it. */
+  /** Discards a former member's verdicts and incarnation. Verdicts about that member expire when their authors forget it. */
   forget(node: string): void {
     this.#incarnations.delete(node);
     this.#withdraw(node);
     this.#byAccuser.delete(node);
   }
 
-  /** Removes all verdicts of an accuser, and returns the nodes that they were about. */
+  /** Removes all verdicts that a node has published, and returns their subjects. */
   #withdraw(by: string): readonly string[] {
     const nodes = (this.#byAccuser.get(by) ?? []).map(({ node }) => node);
     for (const accused of nodes) {
       const about = this.#byAccused.get(accused);
       about?.delete(by);
-      // Names come from other nodes, so names that no node mentions any more are forgotten.
+      // The names come from other nodes, so unused ones must not accumulate.
       if (about?.size === 0) this.#byAccused.delete(accused);
     }
     return nodes;
   }
 
-  /** What a member says now. Words that are not understood, perhaps from a later release, are skipped. */
+  /** Parses a member's current verdicts. Skips unrecognized items, which may come from a newer release. */
   #read(by: string): readonly Said[] {
     const text = this.#state.get(by, verdictsKey) ?? '';
     if (text === '') return [];

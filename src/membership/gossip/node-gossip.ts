@@ -1,7 +1,4 @@
-/**
- * What this node tells the others about itself, and what it learns about them by gossip. Part of the composition root, beside
- * peers.ts.
- */
+/** Publishes this node's state through gossip and collects the state of its peers. Part of the composition root, like peers.ts. */
 
 import type { GossipConfig } from '../../config/config.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
@@ -22,13 +19,11 @@ export interface NodeGossipDependencies {
   readonly env: Env;
   readonly network: Network;
   readonly layout: ClusterLayout;
-  /** This node's greeting. */
   readonly hello: () => Hello;
-  /** The digest of the configuration in greetings. Gossip sends it as an entry of its own, in the place of the configuration. */
+  /** Returns the digest of the configuration. Gossip sends it instead of the configuration, and publishes it as an entry. */
   readonly layoutDigest: () => string;
-  /** Whether a peer is up, as this node sees it. */
   readonly stateOf: (node: string) => LivenessState;
-  /** Facts that change while the node runs, by key: `load`, `hints`. Asked for every few seconds. */
+  /** Returns the entries that change at runtime, such as `load` and `hints`. Polled every few seconds. */
   readonly facts?: () => Readonly<Record<string, string>>;
   readonly onRejected?: (node: string, reason: string) => void;
   readonly admit?: Admit;
@@ -36,9 +31,9 @@ export interface NodeGossipDependencies {
 
 /** The gossip entry in which a node publishes its address. */
 export const addressEntry = 'address';
-/** How many seeds to use if none are configured: the first members by id, the same everywhere. */
+/** If no seeds are configured, every node uses this many members with the lowest IDs. */
 const seedsDefault = 3;
-/** How often facts are sent. Less often in large clusters, because each fact goes to every node. */
+/** How often facts are published. Large clusters publish less often, because every change goes to every node. */
 const factsEveryMs = { least: 5_000, forEachMember: 50 };
 
 /** Rounds a count up to a power of two, because every change of a fact is sent to all nodes. */
@@ -46,9 +41,7 @@ export function roundedFact(count: number): string {
   return String(count < 1 ? 0 : 2 ** Math.ceil(Math.log2(count)));
 }
 
-/** Gossip of one node. */
 export class NodeGossip {
-  /** Where verdicts are published and received. */
   readonly verdicts: GossipedVerdicts;
   readonly state: GossipState;
   readonly #deps: NodeGossipDependencies;
@@ -66,7 +59,7 @@ export class NodeGossip {
     const { env, network, layout, stateOf, onRejected } = dependencies;
     const { self } = layout;
     const ids = this.#memberIds();
-    // The configuration of a thousand members is a hundred times as long as the news, and its digest is enough.
+    // The configuration of a thousand members is a hundred times larger than the updates, so send only its digest.
     const hello = (): Hello => ({
       ...dependencies.hello(),
       configuration: JSON.stringify({ layoutDigest: dependencies.layoutDigest() }),
@@ -103,7 +96,6 @@ export class NodeGossip {
     this.#tellAboutSelf(hello().softwareVersion);
   }
 
-  /** Takes a `gossip` stream that the network accepted. */
   accept(stream: FrameStream): void {
     this.#server.accept(stream);
   }
@@ -113,7 +105,6 @@ export class NodeGossip {
     this.#gossip.start();
   }
 
-  /** The layout has other members now. */
   membersChanged(): void {
     const ids = this.#memberIds();
     for (const node of this.#members) if (!ids.includes(node)) this.verdicts.forget(node);
@@ -132,22 +123,21 @@ export class NodeGossip {
     this.#server.acceptor.closeAll();
   }
 
-  /** A peer failed or came back. */
+  /** Must be called when a peer fails or recovers. */
   partnersChanged(): void {
     this.#gossip.partnersChanged();
   }
 
-  /** Calls back after entries of others have changed. */
+  /** Registers a listener for changes to the entries of other nodes. */
   onNews(listener: (news: readonly MemberNews[]) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** What gossip has done and refused, and what it costs. */
   get counters(): GossipCounters {
     return this.#exchange.counters;
   }
 
-  /** Streams open now, those that peers dialled among them. */
+  /** The number of open streams in both directions. */
   get streams(): number {
     return this.#gossip.streams + this.#server.acceptor.size;
   }
@@ -178,7 +168,7 @@ export class NodeGossip {
     this.state.set('layout', this.#deps.layoutDigest());
   }
 
-  /** Sends the facts now, and regularly from now on. */
+  /** Publishes the facts now and then periodically. */
   #tellFacts(): void {
     const { env, facts, layout } = this.#deps;
     for (const [key, value] of Object.entries(facts?.() ?? {})) this.state.set(key, value);

@@ -1,25 +1,25 @@
-/** Where nodes publish what they have found out about others. Gossip spreads it, and the detector declares it here. */
+/** The interface between the failure detector and gossip. */
 
 import type { HeardVerdict, Verdict } from '../../core/membership/verdict.ts';
 
-/** Spreads verdicts and incarnations. Its news is second-hand, and a few rounds of gossip old. */
+/** Distributes verdicts and incarnations. Its information is secondhand and lags by a few gossip rounds. */
 export interface VerdictBoard {
-  /** Replaces all published verdicts of this node by these, at most `verdictsMax`. Called only on changes. */
+  /** Replaces this node's published verdicts with at most `verdictsMax` new ones. Called only when they change. */
   publish(verdicts: readonly Verdict[]): void;
-  /** Announces this node's new incarnation, which refutes all verdicts about older ones. Called only on changes. */
+  /** Announces a new incarnation of this node, which refutes all verdicts about older ones. Called only when it changes. */
   announce(incarnation: number): void;
-  /** The incarnation that the newest generation of a node announced last. 0: none. */
+  /** Returns the latest incarnation that a node's newest generation has announced, or 0 for none. */
   incarnationOf(node: string): number;
-  /** What all other nodes now say about a node, which may be this one: the newest verdict of each. */
+  /** Returns every other node's current verdict about `node`, which may be this node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;
   /**
-   * Calls back after news has arrived, with every node whose incarnation or verdicts may have changed. That includes this node if
-   * it is accused. The callback may publish and announce.
+   * Registers a listener that receives the nodes whose incarnation or verdicts may have changed, including this node if it's
+   * suspected. The listener may call `publish` and `announce`.
    */
   onNews(listener: (nodes: Iterable<string>) => void): void;
 }
 
-/** For a node that gossips with nobody. */
+/** A no-op board for a node that doesn't gossip. */
 export const noVerdictBoard: VerdictBoard = {
   publish: () => {},
   announce: () => {},

@@ -6,7 +6,7 @@ import { Heartbeat } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { HeartbeatSample } from './liveness.ts';
 
-/** Three nodes: n1 asks n2, and n2 listens to n3. */
+/** Sets up three nodes: n1 requests probes from n2, which monitors n3. */
 async function probing(): Promise<{
   readonly env: FakeEnv;
   readonly network: MemoryNetwork;
@@ -37,26 +37,26 @@ async function probing(): Promise<{
   return { env, network, asking, listening, told, samples };
 }
 
-test('a helper asks out of turn, and says yes as soon as it is answered', async () => {
+test('a prober sends an extra heartbeat, and reports success as soon as it gets a response', async () => {
   const { env, asking, told, samples } = await probing();
-  // Nobody can be asked before the greeting.
+  // Probes can't be requested before the handshake.
   expect(asking.askToProbe(['n3'])).toBe(false);
   env.advance(1_200);
   const before = samples.length;
   expect(asking.askToProbe(['n3', 'n9'])).toBe(true);
   env.advance(11);
   expect(told).toEqual([]);
-  // There, to n3 and back, and back: 3 ms each.
+  // The four hops (n1, n2, n3, n2, n1) take 3 ms each.
   env.advance(2);
-  // Nothing is said of n9, to whom the helper does not listen.
+  // There is no result for n9, which the prober doesn't monitor.
   expect(told).toEqual(['n3 true']);
-  // The request itself was a sign of life from n2, but no sample.
+  // The response to the request counts as a heartbeat from n2, but not as a periodic one.
   expect(samples.slice(before).map(({ regular }) => regular)).toEqual([false]);
   env.advance(10_000);
   expect(told).toEqual(['n3 true']);
 });
 
-test('a helper that gets no answer says no in time, and asked twice it answers once', async () => {
+test('a prober that gets no response reports failure in time, and only once for a duplicate request', async () => {
   const { env, network, asking, told } = await probing();
   env.advance(1_200);
   network.silence(7503, true);
@@ -68,7 +68,7 @@ test('a helper that gets no answer says no in time, and asked twice it answers o
   expect(told).toEqual(['n3 false']);
 });
 
-test('a helper whose own connection is broken dials at once, and says yes when it is greeted', async () => {
+test('a disconnected prober redials immediately, and reports success after the handshake', async () => {
   const { env, network, asking, told } = await probing();
   env.advance(1_200);
   network.cut(7503);
@@ -78,7 +78,7 @@ test('a helper whose own connection is broken dials at once, and says yes when i
   expect(told).toEqual(['n3 true']);
 });
 
-test('a helper answers so many at once, and no more', async () => {
+test('a prober limits the number of concurrent probes', async () => {
   const { env, network, ask } = heartbeatWorld();
   let asked = 0;
   const server = new HeartbeatServer({
@@ -100,7 +100,7 @@ test('a helper answers so many at once, and no more', async () => {
   expect(asked).toBe(16);
 });
 
-test('a helper that could not ask about a node is asked about it again', async () => {
+test('a probe that could not start does not block later probes of the same node', async () => {
   const { env, network, ask } = heartbeatWorld();
   let takes = false;
   let asked = 0;
@@ -128,7 +128,7 @@ test('a helper that could not ask about a node is asked about it again', async (
   expect(told).toEqual(['m0', 'm19']);
 });
 
-test('a helper that stops listening to the node says no at once', async () => {
+test('a prober that stops monitoring the node reports failure immediately', async () => {
   const { env, network, asking, told, listening } = await probing();
   env.advance(1_200);
   network.silence(7503, true);

@@ -26,7 +26,6 @@ export class HeartbeatServer {
     this.#deps = deps;
   }
 
-  /** Serves a `control` stream. */
   accept(stream: FrameStream): void {
     if (!this.acceptor.accept(stream)) return;
     const connection: Connection = { stream, probing: new Set(), isWritable: true };
@@ -45,7 +44,8 @@ export class HeartbeatServer {
       this.acceptor.close(stream);
       return;
     }
-    // A caller that doesn't read its responses gets none. It keeps sending heartbeats, so it recovers when it reads again.
+    // Drop requests from a caller that isn't reading its responses. It keeps sending heartbeats, so it recovers when it reads
+    // again.
     if (!connection.isWritable) return;
     const isFirst = this.acceptor.callerOn(stream) === undefined;
     const hello = isFirst

@@ -8,13 +8,13 @@ import type { HeartbeatDependencies } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import { AccrualLiveness } from './liveness.ts';
 
-test('every 500 ms an answer gives the round trip and the offset of the clocks', async () => {
+test('measures the round-trip time and the clock offset every 500 ms', async () => {
   const { env, samples, events, ask, response } = heartbeatWorld(3);
-  // The wall clock of the peer was ahead once and has been set right. Its hybrid clock never goes back.
+  // The peer's wall clock was ahead and has been corrected. Its hybrid clock never moves back.
   await response(7500, 250_000);
   ask(7500);
   env.advance(10);
-  // The greeting is a heartbeat: 3 ms for the connection, 3 there and 3 back, of which the first two overlap.
+  // The handshake is a heartbeat. Connecting, sending and responding take 3 ms each, and the first two overlap.
   expect(samples.length).toBe(1);
   expect(events).toEqual(['open n2']);
   env.advance(5_010);
@@ -23,7 +23,7 @@ test('every 500 ms an answer gives the round trip and the offset of the clocks',
   expect(samples.at(-1)).toEqual(expected);
 });
 
-test('a peer whose release does not tell its wall clock is compared by its hybrid clock', async () => {
+test('uses the hybrid clock of a peer whose release does not send its wall clock', async () => {
   const { env, network, samples, ask } = heartbeatWorld(0);
   await network.listen({ host, port: 7500 }, (_channel, stream) => {
     stream.onFrame((frame) => {
@@ -39,7 +39,7 @@ test('a peer whose release does not tell its wall clock is compared by its hybri
   expect(samples[0]?.clockOffsetMicros).toBe(70_000);
 });
 
-test('a peer that is gone is told at once, and found again when it is back', async () => {
+test('reports a dead peer immediately, and reconnects when it is back', async () => {
   const { env, network, samples, events, ask, response } = heartbeatWorld();
   const listener = await network.listen({ host, port: 7500 }, () => {});
   await listener.close();
@@ -59,14 +59,14 @@ test('a peer that is gone is told at once, and found again when it is back', asy
   expect(events.at(-1)).toBe('broken connection to port 7500 was cut');
 });
 
-test('told that its peer is there, it asks again after the first pause', async () => {
+test('redial resets the backoff', async () => {
   const { env, events, ask, response } = heartbeatWorld();
   const heartbeat = ask(7500);
   env.advance(20_000);
   const attempts = events.length;
   await response(7500);
   heartbeat.redial();
-  // Within the first pause of 100 ms, instead of up to 2 s.
+  // It reconnects within the initial backoff of 100 ms, instead of up to 2 s.
   env.advance(110);
   expect(events.slice(attempts)).toEqual(['open n2']);
   heartbeat.redial();
@@ -79,7 +79,7 @@ test('told that its peer is there, it asks again after the first pause', async (
   expect(env.timersPending).toBe(0);
 });
 
-test('a silent peer gives no samples, and its late answers count once it speaks', async () => {
+test('a silent peer produces no samples, and its late responses count when they arrive', async () => {
   const { env, network, samples, ask, response } = heartbeatWorld();
   await response(7500);
   ask(7500);
@@ -93,14 +93,14 @@ test('a silent peer gives no samples, and its late answers count once it speaks'
   expect(samples.length).toBe(before + 1);
 });
 
-test('a connection on which nothing is answered is given up for a new one', async () => {
+test('replaces a connection that gets no responses', async () => {
   const { env, network, events, samples, ask, response } = heartbeatWorld();
   await response(7500);
   ask(7500);
   env.advance(1_100);
   network.silence(7500, true);
   env.advance(3_600);
-  expect(events.at(-1)).toMatch(/^broken 127.0.0.1:7500 has answered no heartbeat for \d+ ms$/);
+  expect(events.at(-1)).toMatch(/^broken no heartbeat response from 127.0.0.1:7500 for \d+ ms$/);
   const before = samples.length;
   network.silence(7500, false);
   env.advance(5_100);
@@ -108,7 +108,7 @@ test('a connection on which nothing is answered is given up for a new one', asyn
   expect(samples.length).toBeGreaterThan(before);
 });
 
-test('after a standstill of its own process the answers that wait in the sockets are heard first', async () => {
+test('reads buffered responses after a local stall before it times out', async () => {
   const { env, events, ask, response } = heartbeatWorld();
   await response(7500);
   ask(7500);
@@ -118,7 +118,7 @@ test('after a standstill of its own process the answers that wait in the sockets
   expect(events).toEqual(['open n2']);
 });
 
-test('a store that was put back is found out by whoever dials it, too', async () => {
+test('the dialing side also detects a store that was rolled back', async () => {
   const { env, events, samples, ask, response } = heartbeatWorld();
   const witness = new StoreWitness();
   const before = helloOf('n2', { generation: 1, openedAtMark: 5_000_000 });
@@ -127,7 +127,7 @@ test('a store that was put back is found out by whoever dials it, too', async ()
   await response(7500, 0, helloOf('n2', { generation: 2, openedAtMark: 6_000_000 }));
   ask(7500, { witness });
   env.advance(3_000);
-  expect(events[0]).toMatch(/^broken refused: the data store of n2 has been put back/);
+  expect(events[0]).toMatch(/^broken rejected: the data store of n2 was rolled back/);
   expect(samples).toEqual([]);
 });
 
@@ -137,13 +137,13 @@ test('a rejected handshake is reported with its reason, and retried', async () =
   ask(7500);
   env.advance(10_000);
   expect(new Set(events)).toEqual(
-    new Set(['broken refused: cluster ids differ: "test" on "n1", "other" on "n2"']),
+    new Set(['broken rejected: cluster IDs differ: "test" on "n1", "other" on "n2"']),
   );
   expect(events.length).toBeGreaterThan(3);
   expect(samples).toEqual([]);
 });
 
-test('frames that make no sense end the stream, on both sides', async () => {
+test('both sides close the stream on an invalid frame', async () => {
   const { env, network, events, ask, response } = heartbeatWorld();
   const server = await response(7500);
   const stream = network.dial({ host, port: 7500 }, 'control');
@@ -180,7 +180,7 @@ test('frames that make no sense end the stream, on both sides', async () => {
   expect(events).toEqual(['broken 127.0.0.1:7501 sent a first frame that is not a handshake response']);
 });
 
-test('an answer to a heartbeat that was never sent says nothing', async () => {
+test('ignores a response to a heartbeat that was never sent', async () => {
   const { env, network, samples, ask } = heartbeatWorld();
   await network.listen({ host, port: 7500 }, (_channel, stream) => {
     stream.onFrame(() => {
@@ -202,7 +202,7 @@ test('an answer to a heartbeat that was never sent says nothing', async () => {
   expect(samples).toEqual([]);
 });
 
-test('after close nothing is left running', async () => {
+test('close leaves nothing running', async () => {
   const { env, samples, ask, response } = heartbeatWorld();
   const server = await response(7500);
   const heartbeat = ask(7500);
@@ -216,7 +216,7 @@ test('after close nothing is left running', async () => {
   expect(env.timersPending).toBe(0);
 });
 
-test('with liveness: a killed peer is suspect as both its channels break, and soon failed', async () => {
+test('with the failure detector, a killed peer becomes suspect when both channels break, and fails soon after', async () => {
   const { env, network, ask, response } = heartbeatWorld();
   await response(7500);
   const liveness = new AccrualLiveness({ env }, { self: 'n1', peers: ['n2'] });
@@ -235,12 +235,12 @@ test('with liveness: a killed peer is suspect as both its channels break, and so
   env.advance(700);
   expect(liveness.state('n2')).toBe('failed');
   network.silence(7500, false);
-  // The dial that waits is given up after 3 s.
+  // The pending dial times out after 3 s.
   env.advance(5_500);
   expect(liveness.state('n2')).toBe('up');
 });
 
-test('a store that comes back with less than its heartbeats said is refused, and told why', async () => {
+test('rejects a store that reopens below the watermark in its heartbeats, and explains why', async () => {
   const { env, events, ask, response } = heartbeatWorld();
   await response(7500);
   let mark = 1_000_000;
@@ -258,30 +258,28 @@ test('a store that comes back with less than its heartbeats said is refused, and
   mark = 9_000_000;
   env.advance(1_000);
   first.close();
-  // The same store after an ordinary restart, and its connection renewed.
+  // The same store is accepted after a normal restart and after a reconnect.
   for (let times = 0; times < 2; times++) {
     const second = ask(7500, life(2, 9_000_000));
     env.advance(1_000);
     second.close();
   }
   expect(told).toEqual([]);
-  // And after a restart from a snapshot that was made before the last mark.
+  // It's rejected after a restart from a snapshot that predates the last watermark.
   events.length = 0;
   const third = ask(7500, life(3, 8_500_000));
   env.advance(10_000);
   third.close();
   expect(told.length).toBeGreaterThan(1);
-  expect(told[0]).toContain(
-    'the data store of n1 has been put back to an earlier state: it opened about 1 s behind',
-  );
+  expect(told[0]).toContain('the data store of n1 was rolled back: it opened about 1 s behind');
   expect(events.some((event) => event.startsWith('open'))).toBe(false);
-  // As another replica it is welcome.
+  // It's accepted under a new replica ID.
   ask(7500, { ...life(4, 8_500_000), hello: () => helloOf('n1', { replicaId: 2, generation: 4 }) });
   env.advance(1_000);
   expect(events.at(-1)).toBe('open n2');
 });
 
-test('a release that says nothing of marks is not accused', async () => {
+test('accepts a release that does not report watermarks', async () => {
   const { env, events, ask, response } = heartbeatWorld();
   await response(7500);
   const first = ask(7500, { storedMark: () => 5_000_000 });
@@ -293,7 +291,7 @@ test('a release that says nothing of marks is not accused', async () => {
   expect(events).toEqual(['open n2', 'open n2']);
 });
 
-test('that its store must not go on a node believes only the peer that it dialled', async () => {
+test('obeys an order to stop its store only from the peer that it dialed', async () => {
   const { env, network, ask } = heartbeatWorld();
   let self: Hello | undefined;
   await network.listen({ host, port: 7500 }, (_channel, stream) => {
@@ -312,7 +310,7 @@ test('that its store must not go on a node believes only the peer that it dialle
   expect(told[0]).toBe('older');
 });
 
-test('both ends hear the marks of each other, and keep the newest of the store as it is now', async () => {
+test('both ends exchange watermarks, and keep the newest one of the current store', async () => {
   const { env, network, ask } = heartbeatWorld();
   let mark = 5_000;
   const heardByServer = new StoredMarks();
@@ -334,18 +332,18 @@ test('both ends hear the marks of each other, and keep the newest of the store a
   mark = 6_000;
   env.advance(600);
   expect(heard.of('n2')).toBe(6_000);
-  // A frame that comes late does not turn it back.
+  // A late frame doesn't lower the watermark.
   heard.heard(helloOf('n2'), 5_500);
   expect(heard.of('n2')).toBe(6_000);
-  // Another store of the same node begins anew; a late frame from before it changes nothing.
+  // A new store on the same node starts over, and a late frame from the old store is ignored.
   heard.heard(helloOf('n2', { replicaId: 2, generation: 2 }), 100);
   heard.heard(helloOf('n2'), 9_000);
   expect(heard.of('n2')).toBe(100);
-  // So does what it becomes after it was put back to an earlier state, though its clock was put back as well.
+  // A store that took a new ID after a rollback also starts over, even though its clock moved back too.
   heard.heard(helloOf('n2', { replicaId: 3, formerReplicaId: 2, generation: 1 }), 50);
   heard.heard(helloOf('n2', { replicaId: 2, generation: 2 }), 9_000);
   expect(heard.of('n2')).toBe(50);
-  // Whatever the clocks and the stores say: who answers at the address is there, also on the disk of before, or an emptied one.
+  // The process that responds at the address always wins, even if it uses the old disk or an emptied one.
   heard.answered(helloOf('n2', { replicaId: 2, generation: 3 }), 9_500);
   expect(heard.of('n2')).toBe(9_500);
   heard.answered(helloOf('n2', { replicaId: 4, generation: 1 }), 10);

@@ -1,8 +1,6 @@
 /**
- * Asks one peer for signs of life, on the control channel. The answers give the round trip, and the offset between the two clocks
- * as NTP estimates it (RFC 5905, section 8). The peer answers in `heartbeat-server.ts`.
- *
- * The same streams carry probes (SWIM, section 3.1): a node that gets no answer from a peer asks others whether they do.
+ * Sends heartbeats to one peer on the control channel, and `heartbeat-server.ts` responds. Each response yields the round-trip time
+ * and an NTP-style estimate of the clock offset (RFC 5905, section 8). The same streams carry indirect probes (SWIM, section 3.1).
  */
 
 import { Backoff } from '../../env/backoff.ts';
@@ -18,10 +16,7 @@ import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
 import type { HeartbeatSample } from './liveness.ts';
 
-/**
- * How the channel ended. `stopping`: the peer closed it in an orderly way. `refused`: the peer is alive, but the two must not
- * talk.
- */
+/** `stopping`: the peer closed the channel gracefully. `refused`: the peer is alive, but the handshake was rejected. */
 export type ChannelEnd = 'broken' | 'stopping' | 'refused';
 
 /** What both ends of a control stream report about their own store, and record about the other's. */
@@ -40,45 +35,38 @@ export interface HeartbeatState {
 
 export interface HeartbeatDependencies extends DialerDependencies, HeartbeatState {
   readonly onResponse: (sample: HeartbeatSample) => void;
-  /** Called when the peer reports the results of probes that `askToProbe` asked for. */
+  /** Called with the results of the probes that `askToProbe` requested. */
   readonly onProbed?: (results: readonly ProbeResult[]) => void;
-  /** The peer has proof that this node's store was put back to an earlier state. */
+  /** Called when the peer has proof that this node's store was rolled back. */
   readonly onSetBack?: (reason: string) => void;
-  /** This node's store is older than what the peer has forgotten. */
+  /** Called when this node's store predates deletions that the peer has garbage-collected. */
   readonly onOutdated?: (reason: string, peer: Hello) => void;
   readonly onOpen?: (peer: Hello) => void;
-  /** The channel was refused or broke. Called for every failed attempt. */
+  /** Called for every rejection, lost connection and failed attempt. */
   readonly onBroken?: (reason: string, end: ChannelEnd) => void;
 }
 
-/** Whom to ask, and how often. */
 export interface HeartbeatOptions extends DialTarget {
-  /** Default 500 ms. A shorter interval notices failures sooner, but costs a frame each time for each peer. */
+  /** Default 500 ms. A shorter interval detects failures sooner, but sends more frames to every peer. */
   readonly intervalMs?: number;
-  /** Longest wait before the first reconnection. Default 100 ms. */
+  /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;
-  /** Longest wait before later reconnections. Default 2 s. */
+  /** The maximum delay before later attempts. Default 2 s. */
   readonly backoffMsMax?: number;
   /**
-   * If no heartbeat was answered on a connection for this long, it is replaced. Default 3 s. After an interruption TCP waits
-   * about as long again before it retries, while a new connection tries at once.
+   * A connection with no heartbeat response for this long is replaced. Default 3 s. After an outage, TCP's backoff waits about as
+   * long again before it retransmits, whereas a new connection tries immediately.
    */
   readonly silentMsMax?: number;
 }
 
-/** The most nodes in one request for probes, and the most probes under way for one peer. Stated in the proto file. */
+/** The maximum number of nodes in one probe request, and of probes in flight for one peer. Documented in peer.proto. */
 export const probesMax = 16;
-/**
- * The most callers that wait for a sign of life from one peer. When a peer falls silent, many nodes may ask the same helper about
- * it.
- */
+/** The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask the same node to probe it. */
 const waitingMax = 256;
-/**
- * The most unanswered heartbeats whose times are remembered: half a minute at one every 500 ms. Later answers say nothing about
- * the present.
- */
+/** The number of pending heartbeats to track, about 30 s at the default interval. Older responses are too stale to use. */
 const outstandingMax = 64;
-/** If a heartbeat timer fires this much too late, this process has stood still. */
+/** A heartbeat timer that fires this late means that this process stalled. */
 const standstillMs = 1_000;
 
 interface Request {
@@ -89,20 +77,19 @@ interface Request {
 
 interface Sent {
   readonly sequence: number;
-  /** Sent by the timer, and not because a caller waits for a sign of life. */
+  /** True for a periodic heartbeat, and false for an on-demand one. */
   readonly regular: boolean;
   readonly monotonicMs: number;
   readonly wallMicros: number;
 }
 
-/** A caller that waits for a sign of life. */
+/** A pending `probe` call. */
 interface Waiting {
   readonly sinceMs: number;
   readonly timer: Timer;
   readonly done: (reached: boolean) => void;
 }
 
-/** Asks one peer for signs of life. */
 export class Heartbeat {
   readonly #deps: HeartbeatDependencies;
   readonly #options: Required<HeartbeatOptions>;
@@ -110,9 +97,8 @@ export class Heartbeat {
   readonly #outstanding: (Sent | undefined)[] = new Array<Sent | undefined>(outstandingMax).fill(undefined);
   #sequence = 0;
   readonly #waiting = new Set<Waiting>();
-  /** When the last heartbeat was answered. */
   #respondedMs = 0;
-  /** Sends the regular heartbeats while connected. */
+  /** Sends the periodic heartbeats while connected. */
   #timer: Timer | undefined;
 
   constructor(deps: HeartbeatDependencies, options: HeartbeatOptions) {
@@ -145,17 +131,17 @@ export class Heartbeat {
     );
   }
 
-  /** The process that answers on the current connection to the peer's address. `undefined`: none has answered yet. */
+  /** The handshake of the process on the current connection, or `undefined` if no process has responded yet. */
   get peer(): Hello | undefined {
     return this.#dialer.peer;
   }
 
-  /** Begins to ask, and keeps trying until `close`. */
+  /** Starts sending heartbeats, and keeps reconnecting until `close` is called. */
   start(): void {
     this.#dialer.start();
   }
 
-  /** Stops asking. Callers that wait are told that there was no sign of life. */
+  /** Stops sending heartbeats, and fails all pending probes. */
   close(): void {
     this.#timer?.cancel();
     this.#dialer.close();
@@ -168,8 +154,8 @@ export class Heartbeat {
   }
 
   /**
-   * Asks for a sign of life at once, and calls back once: with true at the first answer to anything sent since, or with false
-   * after `timeoutMs`. Returns false if too many callers wait already. Then it never calls back.
+   * Sends a heartbeat immediately and calls `done` once: with true on the first response to any heartbeat sent since the call, or
+   * with false after `timeoutMs`. If too many probes are pending, returns false and never calls `done`.
    */
   probe(timeoutMs: number, done: (reached: boolean) => void): boolean {
     if (this.#dialer.isClosed || this.#waiting.size >= waitingMax) return false;
@@ -188,21 +174,21 @@ export class Heartbeat {
     return true;
   }
 
-  /** Asks the peer to probe these nodes, at most 16. The results go to `onProbed`. False: the peer cannot be asked now. */
+  /** Asks the peer to probe up to 16 nodes. Results go to `onProbed`. Returns false if the request can't be sent now. */
   askToProbe(nodes: readonly string[]): boolean {
     if (this.peer === undefined || !this.#dialer.isWritable) return false;
     this.#send({ regular: false, probe: nodes.slice(0, probesMax) });
     return true;
   }
 
-  /** The caller knows that the peer is there, so the next attempt comes after the shortest pause. Like `PeerLink.redial`. */
+  /** Shortens the wait for the next connection attempt, because the peer is known to be reachable. */
   redial(): void {
     this.#dialer.redial();
   }
 
   #send(request: Request): void {
     const frame = this.#nextRequest(request);
-    // Heartbeats that the stream can't take are dropped, because they would only wait behind each other.
+    // Drop heartbeats under backpressure, because they would only queue up behind each other.
     if (this.#dialer.isWritable) this.#dialer.send(frame);
   }
 
@@ -221,7 +207,7 @@ export class Heartbeat {
     this.#deps.marks?.answered(peer, response.storedMark);
     if (response.probed.length > 0) this.#deps.onProbed?.(response.probed.slice(0, probesMax));
     const sent = this.#outstanding[response.sequence % outstandingMax];
-    // The answer is too old, or does not belong to a heartbeat that was sent. It says nothing about the present.
+    // Ignore a response that is too old or matches no heartbeat.
     if (sent === undefined || sent.sequence !== response.sequence) return;
     this.#outstanding[response.sequence % outstandingMax] = undefined;
     this.#respondedMs = this.#deps.env.clock.monotonicMs();
@@ -229,7 +215,7 @@ export class Heartbeat {
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
     onResponse({
       roundTripMs: env.clock.monotonicMs() - sent.monotonicMs,
-      // A release that does not send its wall clock is compared by its hybrid clock.
+      // Fall back to the hybrid clock for older releases, which don't send their wall clock.
       clockOffsetMicros: Math.round((response.wallClock || response.answeredAt) - middleMicros),
       hybridOffsetMicros: Math.round(response.answeredAt - middleMicros),
       regular: sent.regular,
@@ -245,7 +231,7 @@ export class Heartbeat {
   #connected(peer: Hello, response: HeartbeatResponse): void {
     this.#deps.onOpen?.(peer);
     this.#beat();
-    // The handshake was sent before these callers began to wait, so its response doesn't count for them.
+    // The handshake was sent before these probes started, so its response doesn't count for them.
     if (this.#waiting.size > 0) this.#send({ regular: false });
     this.#receive(response, peer);
   }
@@ -262,7 +248,7 @@ export class Heartbeat {
     const isFromPeer = sender?.nodeId === this.#options.peer && sender.clusterId === hello().clusterId;
     if (isFromPeer && reply.outdated) onOutdated?.(message, sender);
     else if (isFromPeer && reply.setBack) onSetBack?.(message);
-    if (!this.#dialer.isClosed) onBroken?.(`refused: ${message}`, isFromPeer ? 'refused' : 'broken');
+    if (!this.#dialer.isClosed) onBroken?.(`rejected: ${message}`, isFromPeer ? 'refused' : 'broken');
   }
 
   #beat(): void {
@@ -271,11 +257,11 @@ export class Heartbeat {
     let lastMs = this.#respondedMs;
     this.#timer = env.timers.every(this.#options.intervalMs, () => {
       const nowMs = env.clock.monotonicMs();
-      // This process has stood still, and answers may lie unread in its sockets. So the silence says nothing about the peer.
+      // This process stalled and its sockets may hold unread responses, so the silence says nothing about the peer.
       if (nowMs - lastMs > this.#options.intervalMs + standstillMs) this.#respondedMs = nowMs;
       lastMs = nowMs;
       const silentMs = nowMs - this.#respondedMs;
-      const message = `${this.#dialer.address} has answered no heartbeat for ${Math.round(silentMs)} ms`;
+      const message = `no heartbeat response from ${this.#dialer.address} for ${Math.round(silentMs)} ms`;
       if (silentMs < this.#options.silentMsMax) this.#send({ regular: true });
       else this.#dialer.disconnect({ reason: 'silent', message });
     });

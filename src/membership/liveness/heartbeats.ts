@@ -1,7 +1,4 @@
-/**
- * The control channel of a node: heartbeats to the peers that it listens to, and answers to the heartbeats of others. What stores
- * say about themselves with each heartbeat is remembered here.
- */
+/** Sends and serves a node's heartbeats on the control channel, and records the watermarks that they carry. */
 
 import type { Config, MemberConfig } from '../../config/config.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
@@ -23,20 +20,20 @@ export interface HeartbeatsDependencies {
   readonly clock: HybridClock;
   readonly hello: () => Hello;
   readonly layout: ClusterLayout;
-  /** Chooses the peers that this node listens to, and judges them by their answers. */
+  /** Selects the peers to monitor, and evaluates their responses. */
   readonly detector: AccrualLiveness;
-  /** The mark that this node's store holds on stable storage. */
+  /** Returns the durable watermark of this node's store. */
   readonly storedMark: () => number;
   readonly admit: Admit;
-  /** A peer has proof that this node's store was put back to an earlier state. */
+  /** Called when a peer has proof that this node's store was rolled back. */
   readonly onSetBack: (reason: string) => void;
-  /** Called for every store that greets. Returns why it is older than what has been forgotten here, or `undefined`. */
+  /** Called for every handshake. Returns the reason to reject a store that predates garbage-collected deletions. */
   readonly outdated: (peer: Hello) => string | undefined;
-  /** Called for every caller whose greeting shows that it must not talk to this node. */
+  /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
-  /** A peer has forgotten deletions of which this node's store knows nothing. */
+  /** Called when a peer has garbage-collected deletions that this node's store never received. */
   readonly onOutdated: (reason: string, peer: Hello) => void;
-  /** The marks that processes of the peers are known to have sent before this process started. */
+  /** The watermarks that peers reported before this process started. */
   readonly knownMarks: Iterable<{
     readonly nodeId: NodeId;
     readonly replicaId: number;
@@ -46,13 +43,13 @@ export interface HeartbeatsDependencies {
 }
 
 export interface HeartbeatsEvents {
-  /** The peer has answered the greeting. */
+  /** Called when the peer has accepted the handshake. */
   opened(node: NodeId): void;
-  /** The peer refused, could not be reached, or the channel broke. `stopping`: the peer closed it in an orderly way. */
+  /** Called when the peer rejects this node, is unreachable or disconnects. `stopping` is true for a graceful close. */
   broken(node: NodeId, stopping: boolean): void;
 }
 
-/** A helper says no after this part of the time that it has, as in memberlist. */
+/** A prober reports failure after this fraction of the probe timeout, as in memberlist. */
 const probeShare = 0.8;
 
 interface Listening {
@@ -90,7 +87,7 @@ export class Heartbeats {
       admit: dependencies.admit,
       onMismatch,
       probe: (node, done) => {
-        // Shorter than the asking node waits, so that it gets a "no" and knows that this helper works.
+        // Time out before the requester does, so that it gets a negative result and knows that this node is healthy.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
@@ -98,7 +95,7 @@ export class Heartbeats {
     this.follow();
   }
 
-  /** Listens to the peers that the detector has chosen, at their present addresses. */
+  /** Starts and stops heartbeats to match the detector's monitored peers and their current addresses. */
   follow(): void {
     const { layout, detector } = this.#deps;
     for (const [node, { member, heartbeat }] of [...this.#listening]) {
@@ -114,7 +111,7 @@ export class Heartbeats {
     }
   }
 
-  /** The node is no longer a member. The store witness remembers its store, which may come back under another name. */
+  /** Forgets a former member. The `StoreWitness` keeps tracking its store, which may come back under another node ID. */
   forget(node: NodeId): void {
     this.#marks.forget(node);
     this.#server.acceptor.closeNonMembers();
@@ -126,12 +123,11 @@ export class Heartbeats {
   }
 
   close(): void {
-    // This comes first, because a heartbeat that is closed says no to callers that wait for a sign of life.
+    // Close the server first, because closing a heartbeat reports its pending probes as failed.
     this.#server.acceptor.closeAll();
     for (const { heartbeat } of this.#listening.values()) heartbeat.close();
   }
 
-  /** Takes a `control` stream that the network accepted. */
   accept(stream: FrameStream): void {
     this.#server.accept(stream);
   }
@@ -140,22 +136,20 @@ export class Heartbeats {
   readonly checkStore = (peer: Hello): string | undefined =>
     this.#deps.outdated(peer) ?? this.#witness.setBack(peer);
 
-  /** The peer is there: see `Heartbeat.redial`. */
   redial(node: NodeId): void {
     this.#listening.get(node)?.heartbeat.redial();
   }
 
-  /** Asks each of the helpers to probe the node. */
   askToProbe(node: string, probers: readonly string[]): void {
     for (const prober of probers) this.#listening.get(prober)?.heartbeat.askToProbe([node]);
   }
 
-  /** The process that answers at the peer's address. `undefined`: none has answered yet. */
+  /** Returns the handshake of the process at the peer's address, or `undefined` if no process has responded yet. */
   peer(node: string): Hello | undefined {
     return this.#listening.get(node)?.heartbeat.peer;
   }
 
-  /** The newest mark that the node has said its store holds on stable storage; 0: not known. */
+  /** Returns the newest durable watermark that the node has reported, or 0 if unknown. */
   storedMarkOf(node: NodeId): number {
     return this.#marks.of(node);
   }
@@ -183,7 +177,7 @@ export class Heartbeats {
           this.#events.opened(id);
         },
         onBroken: (reason, end) => {
-          // This comes first, because the log level of the detector's verdict depends on whether the peer is stopping.
+          // Emit the event first, because the log level of the resulting state change depends on whether the peer is stopping.
           this.#events.broken(id, end === 'stopping');
           detector.channelBroken(id, 'control', reason, end === 'refused');
         },
@@ -192,7 +186,7 @@ export class Heartbeats {
         peer: id,
         address: { host, port: peerPort },
         intervalMs: heartbeat.intervalMs,
-        // Exactly as long as the silence after which a peer is suspected.
+        // This equals the silence after which a peer becomes suspect.
         silentMsMax: failureDetector.acceptablePauseMs + 2 * heartbeat.intervalMs,
         backoffMsMin: peers.reconnectMs,
         backoffMsMax: Math.min(2_000, peers.reconnectMsMax),
@@ -201,7 +195,7 @@ export class Heartbeats {
   }
 }
 
-/** Whether the node is a member and still has the same address. */
+/** Returns true if the node is still a member and has the same address. */
 export function isWhereItWas({ id, host, peerPort }: MemberConfig, layout: ClusterLayout): boolean {
   if (!layout.isMember(id)) return false;
   const now = layout.member(id);

@@ -1,4 +1,4 @@
-/** Logs who is up and who is not, at a level that fits the news. */
+/** Logs changes to the liveness of peers, and warns only about unexpected ones. */
 
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -8,7 +8,7 @@ export class LivenessLog {
   readonly #log: Logger;
   readonly #layout: ClusterLayout;
   readonly #heard = new Set<string>();
-  /** Peers that were stopped on purpose. */
+  /** Peers that shut down gracefully. */
   readonly #stopping = new Set<string>();
 
   constructor(dependencies: { readonly log: Logger; readonly layout: ClusterLayout }) {
@@ -21,27 +21,26 @@ export class LivenessLog {
       this.#heard.add(node);
       this.#log.info({ peer: node, from }, `${node} is up: ${reason}`);
     } else if (this.#heard.has(node)) {
-      // A person who stops a node knows about it.
+      // A deliberate shutdown doesn't need a warning.
       const level = this.#stopping.has(node) ? 'info' : 'warn';
       this.#log[level]({ peer: node, from, to }, `${node} is ${to}: ${reason}`);
     } else {
-      // The nodes of a cluster start one after the other, so a peer that is not there yet is no news.
+      // Nodes start one at a time, so it's normal for a peer not to be up yet.
       const { host, peerPort } = this.#layout.member(node);
       this.#log.info({ peer: node }, `waiting for ${node} at ${host}:${peerPort}: ${reason}`);
     }
   }
 
-  /** The peer has greeted. */
+  /** Records that the peer has completed a handshake. */
   started(node: string): void {
     this.#stopping.delete(node);
   }
 
-  /** The peer has closed its connection in an orderly way. */
+  /** Records that the peer has closed its connection gracefully. */
   stopped(node: string): void {
     this.#stopping.add(node);
   }
 
-  /** The node is no member any more. */
   forget(node: string): void {
     this.#heard.delete(node);
     this.#stopping.delete(node);

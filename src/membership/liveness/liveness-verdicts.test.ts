@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { livenessWorld, sample } from '../../../test/support/services/liveness-world.ts';
 
-test('what this node found out is published, and taken back', () => {
+test('publishes and withdraws verdicts', () => {
   const { env, liveness, board, pass } = livenessWorld(['n2', 'n3']);
   env.advance(500);
-  // Not heard yet, because this node is new: nobody is accused for that.
+  // Peers that haven't responded yet because this node just started get no verdict.
   expect(board.published).toEqual([]);
   pass(5_000, ['n2', 'n3']);
   board.incarnations.set('n2', 7);
@@ -17,23 +17,23 @@ test('what this node found out is published, and taken back', () => {
   expect(board.published).toEqual([]);
 });
 
-test('whoever hears that he is accused refutes with a higher incarnation, and is more patient himself', () => {
+test('a suspected node refutes the verdict with a higher incarnation, and lengthens its own timeouts', () => {
   const { liveness, board } = livenessWorld(['n2', 'n3']);
   board.heard.push({ node: 'n1', by: 'n2', state: 'suspect', incarnation: 0 });
   board.news('n1');
   expect(board.announced).toBe(1);
   expect(liveness.incarnation).toBe(1);
   expect(liveness.healthScore).toBe(1);
-  // The verdict is about an older one now.
+  // The verdict refers to an older incarnation by this point.
   board.news('n1');
   expect(board.announced).toBe(1);
-  // One that outlived a restart of this node.
+  // This verdict has outlived a restart of this node.
   board.heard.push({ node: 'n1', by: 'n3', state: 'failed', incarnation: 9 });
   board.news('n1');
   expect(board.announced).toBe(10);
 });
 
-test('a refutation counts as much as a helper that reached the peer, and no more', () => {
+test('a refutation has the same effect as a successful indirect probe', () => {
   const { env, liveness, board, pass } = livenessWorld(['n2']);
   pass(5_000, ['n2']);
   liveness.channelBroken('n2', 'data', 'reset');
@@ -41,12 +41,12 @@ test('a refutation counts as much as a helper that reached the peer, and no more
   board.incarnations.set('n2', 1);
   board.news('n2');
   env.advance(400);
-  expect(liveness.viewOf('n2')?.reason).toMatch(/but it refutes, so somebody reaches it$/);
+  expect(liveness.viewOf('n2')?.reason).toMatch(/but gossip shows that another node reaches it$/);
   env.advance(10_000);
   expect(liveness.state('n2')).toBe('failed');
 });
 
-test('in a large cluster a node listens to some, and believes two who listen to the others', () => {
+test('in a large cluster, a node monitors a subset and needs two verdicts to fail any other peer', () => {
   const members = Array.from({ length: 100 }, (_, i) => `n${i + 1}`);
   const { env, liveness, board, changes } = livenessWorld(members.slice(1));
   expect(liveness.watched.size).toBe(32);
@@ -59,14 +59,14 @@ test('in a large cluster a node listens to some, and believes two who listen to 
   board.heard.push({ node: stranger, by: b, state: 'failed', incarnation: 0 });
   board.news(stranger);
   expect(liveness.state(stranger)).toBe('failed');
-  expect(changes.at(-1)?.reason).toBe(`${a}, ${b} found it failed`);
-  // Hearsay is not published as this node's own.
+  expect(changes.at(-1)?.reason).toBe(`${a}, ${b} reported it as failed`);
+  // This node doesn't republish the verdicts of other nodes.
   expect(board.published.some(({ node }) => node === stranger)).toBe(false);
-  // It refutes, and the old verdicts are void.
+  // The peer refutes the verdicts, which invalidates them.
   board.incarnations.set(stranger, 1);
   board.news(stranger);
   expect(liveness.state(stranger)).toBe('up');
-  // A heartbeat of somebody this node does not listen to changes nothing.
+  // A heartbeat from an unmonitored peer is ignored.
   liveness.heartbeatResponded(stranger, sample);
   expect(liveness.viewOf(stranger)?.lastHeartbeatAgoMs).toBeUndefined();
   env.advance(1_000);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import { livenessWorld, sample, steps } from '../../../test/support/services/liveness-world.ts';
 
-test('this node is up, a stranger is failed, a peer not yet heard is suspect', () => {
+test('this node is up, a nonmember is failed, and a peer that has not responded yet is suspect', () => {
   const { liveness } = livenessWorld(['n2', 'n3']);
   expect(liveness.state('n1')).toBe('up');
   expect(liveness.isUp('n1')).toBe(true);
@@ -13,7 +13,7 @@ test('this node is up, a stranger is failed, a peer not yet heard is suspect', (
   expect(liveness.isUp('n2')).toBe(true);
 });
 
-test('a silent peer is suspect within 3 s, and failed within 4 s when no helper reaches it', () => {
+test('a silent peer is suspect within 3 s, and failed within 4 s if no indirect probe reaches it', () => {
   const { env, liveness, changes, probes, pass } = livenessWorld(['n2', 'n3', 'n4']);
   pass(20_000, ['n2', 'n3', 'n4']);
   expect(steps(changes)).toEqual(['n2 up', 'n3 up', 'n4 up']);
@@ -27,9 +27,9 @@ test('a silent peer is suspect within 3 s, and failed within 4 s when no helper 
   expect(at[0]).toBeGreaterThan(2_500);
   expect(at[0]).toBeLessThanOrEqual(3_000);
   expect(at[1]).toBeLessThanOrEqual(4_000);
-  expect(changes[0]?.reason).toMatch(/^no heartbeat answered for \d+ ms \(phi [5-7]\.\d\)$/);
+  expect(changes[0]?.reason).toMatch(/^no heartbeat response for \d+ ms \(phi [5-7]\.\d\)$/);
   expect(changes[1]?.reason).toMatch(
-    /^no heartbeat answered for \d+ ms \(phi \d+\.\d\), and neither n3 nor n4 reaches it$/,
+    /^no heartbeat response for \d+ ms \(phi \d+\.\d\), and neither n3 nor n4 reaches it$/,
   );
   expect(liveness.isUp('n2')).toBe(false);
   liveness.heartbeatResponded('n2', sample);
@@ -37,18 +37,18 @@ test('a silent peer is suspect within 3 s, and failed within 4 s when no helper 
     node: 'n2',
     from: 'failed',
     to: 'up',
-    reason: 'it answered a heartbeat',
+    reason: 'it responded to a heartbeat',
   });
 });
 
-test('helpers that both say no end the suspicion before the time is over', () => {
+test('two failed indirect probes mark the peer as failed before the probe timeout', () => {
   const { env, liveness, changes, pass } = livenessWorld(['n2', 'n3', 'n4']);
   pass(5_000, ['n2', 'n3', 'n4']);
   liveness.channelBroken('n2', 'data', 'reset');
   liveness.channelBroken('n2', 'control', 'reset');
   expect(changes.at(-1)).toMatchObject({ to: 'suspect', reason: 'both channels are broken (reset)' });
   liveness.probed('n2', 'n3', false);
-  // A word of somebody who was not asked, or twice from the same, says nothing.
+  // Unsolicited and duplicate results are ignored.
   liveness.probed('n2', 'n3', false);
   liveness.probed('n2', 'n9', false);
   expect(liveness.state('n2')).toBe('suspect');
@@ -62,7 +62,7 @@ test('helpers that both say no end the suspicion before the time is over', () =>
   expect(liveness.state('n2')).toBe('failed');
 });
 
-test('a killed peer is failed within a second although no helper says a word', () => {
+test('a killed peer fails within a second even if no prober responds', () => {
   const { env, liveness, pass } = livenessWorld(['n2', 'n3', 'n4']);
   pass(5_000, ['n2', 'n3', 'n4']);
   liveness.channelBroken('n2', 'data', 'reset');
@@ -70,12 +70,12 @@ test('a killed peer is failed within a second although no helper says a word', (
   expect(liveness.state('n2')).toBe('suspect');
   env.advance(700);
   expect(liveness.state('n2')).toBe('failed');
-  // Two who are up and do not even say no: perhaps it is this node that does not hear.
+  // Two probers are up but don't respond at all, which suggests a local problem.
   expect(liveness.probes).toEqual({ reached: 0, unreached: 0, unanswered: 2 });
   expect(liveness.healthScore).toBe(1);
 });
 
-test('a peer that a helper reaches stays suspect, and is asked about again, until that takes too long', () => {
+test('a peer that an indirect probe reaches stays suspect and is probed again until the suspicion times out', () => {
   const { env, liveness, changes, probes } = livenessWorld(['n2', 'n3', 'n4']);
   const response = (nodes: readonly string[]): void => {
     for (const node of nodes) liveness.heartbeatResponded(node, sample);
@@ -92,13 +92,15 @@ test('a peer that a helper reaches stays suspect, and is asked about again, unti
   }
   expect(steps(changes.slice(3))).toEqual(['n2 suspect', 'n2 failed']);
   expect(probes.length).toBeGreaterThan(5);
-  expect(changes.at(-1)?.reason).toMatch(/, and n3 reaches it, but this node has not for too long$/);
+  expect(changes.at(-1)?.reason).toMatch(
+    /, and n3 reaches it, but this node has been unable to for too long$/,
+  );
   const tookMs = env.clock.monotonicMs() - silentFromMs;
   expect(tookMs).toBeGreaterThan(8_000);
   expect(tookMs).toBeLessThan(10_000);
 });
 
-test('while it is suspect and reached by others, the reason says so', () => {
+test('the reason names the prober that reaches a suspect peer', () => {
   const { env, liveness, pass } = livenessWorld(['n2', 'n3', 'n4']);
   pass(5_000, ['n2', 'n3', 'n4']);
   liveness.channelBroken('n2', 'data', 'reset');
@@ -110,7 +112,7 @@ test('while it is suspect and reached by others, the reason says so', () => {
   expect(liveness.state('n2')).toBe('up');
 });
 
-test('with nobody to ask, broken channels have the time of a probe to be mended', () => {
+test('without probers, broken channels get one probe timeout to reconnect', () => {
   const { env, liveness, changes, pass } = livenessWorld(['n2']);
   pass(5_000, ['n2']);
   liveness.channelBroken('n2', 'data', 'reset');
@@ -120,11 +122,11 @@ test('with nobody to ask, broken channels have the time of a probe to be mended'
   env.advance(400);
   expect(changes.at(-1)).toMatchObject({
     to: 'failed',
-    reason: 'both channels are broken (reset), and no other node could be asked',
+    reason: 'both channels are broken (reset), and no other node was available to probe it',
   });
 });
 
-test('one broken channel means nothing yet, nor does one that came back before the other broke', () => {
+test('a peer stays up unless both channels are broken at the same time', () => {
   const { env, liveness, pass } = livenessWorld(['n2', 'n3']);
   pass(2_000, ['n2', 'n3']);
   liveness.channelBroken('n2', 'data', 'reset');
@@ -136,27 +138,27 @@ test('one broken channel means nothing yet, nor does one that came back before t
   expect(liveness.state('n3')).toBe('up');
 });
 
-test('a node whose own loop stood still judges nobody until fresh heartbeats had a chance', () => {
+test('after a local stall, checks are suspended until peers can respond to new heartbeats', () => {
   const { env, liveness, changes, pass } = livenessWorld(['n2', 'n3']);
   pass(5_000, ['n2', 'n3']);
   changes.length = 0;
   env.stall(30_000);
-  // What breaks now may have been broken by our own silence.
+  // The stall itself may have caused these disconnects.
   liveness.channelBroken('n3', 'data', 'reset');
   liveness.channelBroken('n3', 'control', 'reset');
   env.advance(1_900);
   expect(changes).toEqual([]);
   liveness.heartbeatResponded('n2', sample);
-  // And the 32 s are no sample: the mean is what it was.
+  // The 32 s gap isn't sampled, so the mean is unchanged.
   expect(liveness.viewOf('n2')?.phi).toBeLessThan(0.01);
   env.advance(900);
-  // n3 had its chance, and both its channels are still broken.
+  // The grace period is over, and both channels to n3 are still broken.
   expect(steps(changes)).toEqual(['n3 suspect', 'n3 failed']);
   env.advance(2_900);
   expect(steps(changes)[2]).toBe('n2 suspect');
 });
 
-test('a node whose own timers are late is more patient, and well again after a while', () => {
+test('late local timers lengthen the timeouts until local health recovers', () => {
   const silenceUntilFailed = (late: boolean): number => {
     const { env, liveness, pass } = livenessWorld(['n2']);
     pass(10_000, ['n2']);
@@ -183,9 +185,9 @@ test('a node whose own timers are late is more patient, and well again after a w
   expect(liveness.healthScore).toBe(0);
 });
 
-test('the worst of everything, and silence is failure within 10 s all the same', () => {
+test('a silent peer fails within 10 s even in the worst case', () => {
   const { env, liveness } = livenessWorld(['n2']);
-  // As uneven as a peer can be that is never suspected.
+  // Use the most jitter that never raises suspicion.
   for (let i = 0; i < 200; i++) {
     env.advance(i % 2 === 0 ? 2_900 : 10);
     liveness.heartbeatResponded('n2', sample);
@@ -198,7 +200,7 @@ test('the worst of everything, and silence is failure within 10 s all the same',
   expect(env.clock.monotonicMs() - sinceMs).toBeLessThan(10_000);
 });
 
-test('a peer that comes and goes has to answer more often in a row before it is up, within bounds', () => {
+test('a flapping peer needs more consecutive responses to recover, up to a limit', () => {
   const { env, liveness, pass } = livenessWorld(['n2']);
   pass(3_000, ['n2']);
   const responsesAsked: number[] = [];
@@ -213,7 +215,7 @@ test('a peer that comes and goes has to answer more often in a row before it is 
       liveness.heartbeatResponded('n2', sample);
       responses++;
       if (liveness.state('n2') === 'failed') {
-        expect(liveness.viewOf('n2')?.reason).toMatch(/^it came back \d times in the last minute, and has/);
+        expect(liveness.viewOf('n2')?.reason).toMatch(/^it recovered \d times in the last minute, and has/);
       }
       env.advance(500);
     }
@@ -229,12 +231,12 @@ test('a peer that comes and goes has to answer more often in a row before it is 
 });
 
 test.each([1, 2, 3, 4, 5])(
-  'seed %d: 30 minutes of a peer that stands still for a second all the time, and nobody doubts it',
+  'seed %d: a peer with frequent one-second stalls is never suspected in 30 minutes',
   (seed) => {
     const { env, liveness, changes } = livenessWorld(['n2', 'n3', 'n4']);
     const random = new SeededRandom(seed);
     const { clock, timers } = env;
-    // Answers wait until the pause is over, and come all at once.
+    // Responses are delayed until the stall ends, and then arrive together.
     let pausedUntilMs = 0;
     const asks = timers.every(500, () => {
       for (const node of ['n2', 'n3', 'n4']) {
@@ -247,7 +249,7 @@ test.each([1, 2, 3, 4, 5])(
     });
     env.advance(1_800_000);
     expect(steps(changes).sort()).toEqual(['n2 up', 'n3 up', 'n4 up']);
-    // And its death is noticed not much later for that.
+    // The stalls barely delay the detection of a real failure.
     pauses.cancel();
     asks.cancel();
     env.advance(6_500);
@@ -255,7 +257,7 @@ test.each([1, 2, 3, 4, 5])(
   },
 );
 
-test('the view tells ages, offsets, round trips, phi and why', () => {
+test('the view reports ages, clock offsets, round-trip times, phi and reasons', () => {
   const { env, liveness, board, pass } = livenessWorld(['n2', 'n3']);
   pass(500, ['n2']);
   env.advance(300);
@@ -266,7 +268,7 @@ test('the view tells ages, offsets, round trips, phi and why', () => {
   expect(n2).toMatchObject({
     node: 'n2',
     state: 'up',
-    reason: 'it answered a heartbeat',
+    reason: 'it responded to a heartbeat',
     lastHeartbeatAgoMs: 200,
     clockOffsetMicros: -50,
     roundTripMs: 3,
@@ -277,7 +279,7 @@ test('the view tells ages, offsets, round trips, phi and why', () => {
   expect(n3).toMatchObject({
     node: 'n3',
     state: 'suspect',
-    reason: 'it has not been heard yet',
+    reason: 'it has not responded yet',
     lastHeartbeatAgoMs: undefined,
     clockOffsetMicros: undefined,
     roundTripMs: undefined,
@@ -286,7 +288,7 @@ test('the view tells ages, offsets, round trips, phi and why', () => {
   });
 });
 
-test('what was measured of a clock is forgotten when the peer fails', () => {
+test('discards the clock offset of a failed peer', () => {
   const { env, liveness } = livenessWorld(['n2']);
   liveness.heartbeatResponded('n2', { roundTripMs: 1, clockOffsetMicros: 86_400_000_000, regular: true });
   expect(liveness.viewOf('n2')?.clockOffsetMicros).toBe(86_400_000_000);
@@ -294,7 +296,7 @@ test('what was measured of a clock is forgotten when the peer fails', () => {
   expect(liveness.viewOf('n2')).toMatchObject({ state: 'failed', clockOffsetMicros: undefined });
 });
 
-test('after close nobody is judged', () => {
+test('close stops all checks', () => {
   const { env, liveness, changes } = livenessWorld(['n2', 'n3']);
   liveness.close();
   env.advance(10_000);
@@ -302,7 +304,7 @@ test('after close nobody is judged', () => {
   expect(env.timersPending).toBe(0);
 });
 
-test('nodes that notice a failure at the same time ask different helpers first', () => {
+test('nodes that detect a failure at the same time start with different probers', () => {
   const nodes = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'];
   const firstProbes = nodes.slice(0, 5).map((self) => {
     const peers = nodes.filter((node) => node !== self);
@@ -323,7 +325,7 @@ test('nodes that notice a failure at the same time ask different helpers first',
   ]);
 });
 
-test('when members change, a node keeps what it thinks of those who stay, whoever listens to them now', () => {
+test('remaining peers keep their state when a membership change alters who monitors them', () => {
   const names = Array.from({ length: 11 }, (_, i) => `n${i + 2}`);
   const few = names.slice(0, 6);
   const { liveness, board, changes, pass } = livenessWorld(few, { watchedMax: 4 });
@@ -342,12 +344,12 @@ test('when members change, a node keeps what it thinks of those who stay, whoeve
   expect(liveness.viewOf('n2')).toBeUndefined();
   expect(board.published).toEqual([]);
   expect(changes).toEqual([]);
-  // Whom it did not listen to before, it judges now.
+  // The node checks peers that it didn't monitor before.
   pass(6_000, few.slice(2));
   expect(steps(changes)).toEqual(['n3 suspect', 'n3 failed']);
 });
 
-test('verdicts on a new member may come before the member', () => {
+test('applies verdicts that arrived before their subject became a member', () => {
   const { liveness, board } = livenessWorld(['n2', 'n3', 'n4', 'n5'], { watchedMax: 2 });
   const hidden = Array.from({ length: 4 }, (_, i) => `n${i + 6}`);
   for (const node of hidden) {

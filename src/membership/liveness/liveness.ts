@@ -1,6 +1,6 @@
 /**
- * Decides who is up, as this node sees it. It passes heartbeats, broken channels, probes and gossip to the failure detector in
- * core, and its verdicts to everything that routes requests.
+ * Tracks which peers are up. Feeds heartbeats, disconnects, probe results and gossip to the failure detector in core, and reports
+ * its state changes to the components that route requests.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -13,102 +13,87 @@ import type { PeerState, WatchedChannel } from '../../core/membership/peer-suspi
 import type { Env, Timer } from '../../env/env.ts';
 import { noVerdictBoard, type VerdictBoard } from '../gossip/verdict-board.ts';
 
-/** `up`: answers. `suspect`: silent for a while, or never heard from. `failed`: do not rely on it. */
+/** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */
 export type LivenessState = PeerState;
 
-/** A change of state, and why. */
 export interface LivenessChange {
   readonly node: string;
   readonly from: LivenessState;
   readonly to: LivenessState;
-  /** One sentence for people. */
+  /** A human-readable sentence. */
   readonly reason: string;
 }
 
-/** What is known of one peer. */
 export interface PeerLiveness {
   readonly node: string;
   readonly state: LivenessState;
-  /** Why it is in its state, in one sentence. */
+  /** A human-readable sentence that explains the state. */
   readonly reason: string;
-  /** How suspicious its silence is, from 0 to 1,000 (phi accrual). 0 for peers that this node does not listen to itself. */
+  /** The suspicion level (phi accrual), from 0 to 1,000. Always 0 for an unmonitored peer. */
   readonly phi: number;
-  /** Milliseconds since its last answer to a heartbeat; `undefined` before the first, and where this node does not listen. */
+  /** The time since the last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   readonly lastHeartbeatAgoMs: number | undefined;
-  /**
-   * How far its wall clock was ahead of this node's at the last answer, in microseconds. `undefined`: it has not answered since
-   * it failed.
-   */
+  /** How far the peer's wall clock was ahead at its last response, or `undefined` if it hasn't responded since it failed. */
   readonly clockOffsetMicros: number | undefined;
-  /** Smoothed milliseconds from heartbeat to answer. */
+  /** The smoothed round-trip time of heartbeats. */
   readonly roundTripMs: number | undefined;
-  /** How long it has been in its state, in milliseconds. */
+  /** The time since the last state change. */
   readonly sinceMs: number;
-  /** Grows whenever the peer refutes a suspicion. */
+  /** Increases whenever the peer refutes a suspicion. */
   readonly incarnation: number;
 }
 
-/** Tells who is up. Everything that routes requests uses this interface, whatever detector implements it. */
+/** Reports which nodes are up. Request routing depends on this interface, not on a specific detector. */
 export interface Liveness {
-  /** The state of a node. This node is always `up`, and a node that is not a member is `failed`. */
+  /** This node is always `up`, and a nonmember is always `failed`. */
   state(node: string): LivenessState;
-  /** Whether requests may rely on the node: true unless it is `failed`. If there is a choice, prefer `up` to `suspect`. */
+  /** Returns true unless the node is `failed`. Callers that have a choice should prefer `up` to `suspect`. */
   isUp(node: string): boolean;
-  /** Called after every change. */
   onChange(listener: (change: LivenessChange) => void): void;
-  /** All peers, without this node. */
+  /** Returns all peers, excluding this node. */
   view(): readonly PeerLiveness[];
-  /** One peer. `undefined` for this node and for nodes that are not members. */
+  /** Returns `undefined` for this node and for nonmembers. */
   viewOf(node: string): PeerLiveness | undefined;
 }
 
-/** One answered heartbeat. */
+/** The measurements from one heartbeat response. */
 export interface HeartbeatSample {
-  /** Milliseconds from sending to the answer, on the monotonic clock. */
+  /** Measured with the monotonic clock. */
   readonly roundTripMs: number;
-  /** Microseconds by which the peer's wall clock is ahead of this node's. */
+  /** How far the peer's wall clock is ahead of this node's. */
   readonly clockOffsetMicros: number;
-  /** Microseconds by which the peer's hybrid clock is ahead of this node's wall clock. */
+  /** How far the peer's hybrid clock is ahead of this node's wall clock. */
   readonly hybridOffsetMicros: number;
-  /** Sent by the timer. Peers are judged by the intervals between such answers. Other heartbeats are extra requests. */
+  /** True for a periodic heartbeat. Only the intervals between these are sampled for phi. */
   readonly regular: boolean;
 }
 
 export interface AccrualLivenessDependencies {
   readonly env: Env;
-  /** Default: verdicts are neither published nor received. */
+  /** By default, verdicts are neither published nor received. */
   readonly board?: VerdictBoard;
-  /** Asks each of the helpers to probe the node; each answer goes to `probed`. Default: helpers never answer. */
+  /** Requests indirect probes, whose results must be passed to `probed`. By default, no results arrive. */
   readonly askToProbe?: (node: string, probers: readonly string[]) => void;
 }
 
-/** How silence is judged. `failureDetector` in the configuration explains each option, and has the same defaults. */
+/** The `failureDetector` section of the configuration documents these options, and has the same defaults. */
 export interface AccrualLivenessOptions {
-  /** This node. */
   readonly self: string;
-  /** All other members. They may change: see `setPeers`. */
+  /** All other members. `setPeers` updates the list. */
   readonly peers: readonly string[];
-  /** Between heartbeats. Default 500 ms. */
+  /** The interval between heartbeats. */
   readonly intervalMs?: number;
-  /** Default 5. */
   readonly suspectPhi?: number;
-  /** Default 8. */
   readonly failedPhi?: number;
-  /** Default 2 s. */
   readonly acceptablePauseMs?: number;
-  /** Default 100 ms. */
   readonly deviationMsMin?: number;
-  /** Default 1,000. */
   readonly samplesMax?: number;
-  /** Default 500 ms. */
   readonly probeTimeoutMs?: number;
-  /** Default 5 s. */
   readonly suspicionMs?: number;
-  /** Default 32. */
   readonly watchedMax?: number;
-  /** How often silence is looked at. Default 100 ms. */
+  /** How often peers are checked for silence. Default 100 ms. */
   readonly lookMs?: number;
-  /** If a check comes this much too late, this node's own event loop has stood still. Default 1 s. */
+  /** A check that runs this late means that the event loop stalled. Default 1 s. */
   readonly standstillMs?: number;
 }
 
@@ -117,7 +102,7 @@ interface Measured {
   roundTripMs: number;
 }
 
-/** Implements `Liveness` with phi accrual, helpers and verdicts. */
+/** Implements `Liveness` with phi accrual, indirect probes and gossiped verdicts. */
 export class AccrualLiveness implements Liveness {
   readonly #dependencies: Required<AccrualLivenessDependencies>;
   #peers: readonly string[];
@@ -153,36 +138,34 @@ export class AccrualLiveness implements Liveness {
     deps.board.onNews((nodes) => this.#act(this.#detector.heardOf(nodes, this.#nowMs)));
   }
 
-  /** The peers that this node listens to itself. They get heartbeats. */
+  /** The peers that this node monitors directly with heartbeats. */
   get watched(): ReadonlySet<string> {
     return this.#detector.watched;
   }
 
-  /** The incarnation that this node has announced. */
   get incarnation(): number {
     return this.#detector.incarnation;
   }
 
-  /** The results of the probes that helpers were asked for, since the start. */
+  /** The cumulative results of the indirect probes that this node has requested. */
   get probes(): ProbeCounts {
     return this.#detector.probed;
   }
 
-  /** How badly this node itself receives answers, from 0 (well) to 7. The higher, the more patient it is with others. */
+  /** The local health score, from 0 (healthy) to 7. Higher values lengthen this node's failure detection timeouts. */
   get healthScore(): number {
     return this.#detector.healthScore(this.#nowMs);
   }
 
-  /** Begins to judge. */
   start(): void {
-    assert(this.#timer === undefined, 'liveness is started once');
+    assert(this.#timer === undefined, 'the failure detector can be started only once');
     this.#detector.start(this.#nowMs);
     this.#timer = this.#dependencies.env.timers.every(this.#lookMs, () =>
       this.#act(this.#detector.look(this.#nowMs)),
     );
   }
 
-  /** Sets all other members. `watched` changes with them. */
+  /** Replaces the list of other members, and updates `watched`. */
   setPeers(peers: readonly string[]): void {
     this.#peers = peers;
     const actions = this.#detector.setPeers(peers, this.#nowMs);
@@ -190,7 +173,6 @@ export class AccrualLiveness implements Liveness {
     this.#act(actions);
   }
 
-  /** Judges no more. */
   close(): void {
     this.#timer?.cancel();
   }
@@ -230,13 +212,12 @@ export class AccrualLiveness implements Liveness {
     };
   }
 
-  /** The same as in `viewOf`, for callers that ask with every request. */
+  /** A cheaper way to get `lastHeartbeatAgoMs` than `viewOf`, for callers that need it on every request. */
   heartbeatAgoMs(node: string): number | undefined {
     const heardMs = this.#detector.heardMs(node);
     return heardMs === undefined ? undefined : this.#nowMs - heardMs;
   }
 
-  /** A peer answered a heartbeat. */
   heartbeatResponded(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros'>): void {
     if (!this.#detector.watched.has(node)) return;
     const { clockOffsetMicros, roundTripMs } = sample;
@@ -249,21 +230,20 @@ export class AccrualLiveness implements Liveness {
     this.#act(this.#detector.answered(node, sample.regular, this.#nowMs));
   }
 
-  /** A channel to the peer works, or works again. This refutes a break, but does not yet prove that the peer is up. */
+  /** Records that a channel is connected. This alone doesn't prove that the peer is up. */
   channelOpened(node: string, channel: WatchedChannel): void {
     this.#detector.opened(node, channel);
   }
 
   /**
-   * A channel to the peer was refused or broke. One broken channel means little. If both are broken, the peer's process is gone
-   * or unreachable: the peer is suspected at once, and fails unless helpers reach it. `refused`: the peer answered that the two
-   * must not talk.
+   * Records a rejected or disconnected channel. If both channels are broken, the peer becomes suspect immediately, and fails unless
+   * an indirect probe reaches it. `rejected` is true if the peer responded but rejected the handshake.
    */
   channelBroken(node: string, channel: WatchedChannel, reason: string, rejected = false): void {
     this.#act(this.#detector.broke(node, channel, { reason, refused: rejected }, this.#nowMs));
   }
 
-  /** A helper reports whether it reached the node that it was asked to probe. */
+  /** Records the result of an indirect probe. */
   probed(node: string, prober: string, reached: boolean): void {
     this.#act(this.#detector.probeEnded(node, prober, reached, this.#nowMs));
   }
@@ -277,7 +257,7 @@ export class AccrualLiveness implements Liveness {
     for (const action of actions) {
       switch (action.kind) {
         case 'changed':
-          // Earlier measurements say nothing about the process, or the clock, that comes back.
+          // The peer may come back with a different process or clock, so discard its measurements.
           if (action.to === 'failed') this.#measured.delete(action.node);
           for (const listener of this.#listeners) listener(action);
           break;

@@ -1,4 +1,4 @@
-/** Constructs this node's connections to its peers, and its part in the agreement on storage formats. */
+/** Constructs this node's peer connections and its storage format negotiation. */
 
 import type { Config } from '../../config/config.ts';
 import { nodeId } from '../../core/identity.ts';
