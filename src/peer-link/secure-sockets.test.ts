@@ -57,7 +57,7 @@ test('both sides authenticate as their nodes', async () => {
   const stream = (await meet({ dials: 'n2' }, { own: n2 })) as FrameStream;
   expect(stream.impostor?.('n1')).toBeUndefined();
   expect(stream.impostor?.('n3')).toMatch(
-    /names "kindred:\/\/test\/node\/n1".* and not "kindred:\/\/test\/node\/n3"/,
+    /names "kindred:\/\/test\/node\/n1".* instead of "kindred:\/\/test\/node\/n3"/,
   );
 });
 
@@ -74,7 +74,7 @@ test('a cluster migrates to TLS in steps, each compatible with the previous one'
 
 test('the error identifies a skipped migration step', async () => {
   expect(await meet('off', { peers: 'required' })).toMatch(
-    /this port takes TLS only, and the connection is plain text: set tls\.peers/,
+    /this port takes TLS only, but the connection is plaintext: set tls\.peers/,
   );
   expect(await meet({ peers: 'required' }, 'off')).toMatch(/the port speaks plain text, and not TLS/);
 });
@@ -85,25 +85,25 @@ test('rejects a caller that is not a node of the cluster, and explains why', asy
   const expired = await authority.issue('node', 'n1', { from: -10, until: -1 });
   const elsewhere = await TestAuthority.create('other');
   const cases: [SecureTestSocketsOptions, SecureTestSocketsOptions, RegExp][] = [
-    [{ own: client }, {}, /the certificate is that of the client "alice", and not of a node/],
-    [{}, { own: client }, /made for another use|is that of the client "alice"/],
+    [{ own: client }, {}, /the certificate belongs to the client "alice", not to a node/],
+    [{}, { own: client }, /made for another use|belongs to the client "alice"/],
     [{ own: await stranger.issue('node', 'n1') }, {}, /signed by an authority that is not trusted here/],
     [
       { authority: stranger },
       {},
       /the certificate of the node is signed by an authority that is not trusted here/,
     ],
-    [{ own: expired }, {}, /the connection has shown expired at 20.*, and the clock here says/],
+    [{ own: expired }, {}, /the presented certificate expired at 20.*, and the local time is/],
     [{}, { own: expired }, /the certificate of the node has expired/],
     [
       { dials: 'n3' },
       { own: n2 },
-      /names "kindred:\/\/test\/node\/n2".* and not "kindred:\/\/test\/node\/n3"/,
+      /names "kindred:\/\/test\/node\/n2".* instead of "kindred:\/\/test\/node\/n3"/,
     ],
     [
       { authority: elsewhere, cluster: 'other' },
       { authority: elsewhere, cluster: 'test' },
-      /that of a node of the cluster "other", and this is "test"/,
+      /belongs to a node of the cluster "other", but this cluster is "test"/,
     ],
   ];
   for (const [dialling, responding, message] of cases)
