@@ -10,35 +10,35 @@ function violations(history: HandMadeHistory): readonly string[] {
 const final = { final: true, level: 'all' } as const;
 const v1 = { dot: 'a1', value: 'v1' };
 
-test('a write that is read at the end is not lost', () => {
+test('accepts a write that the final read returns', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1').read(1000, 1001, 'a1', [v1], final);
   expect(violations(history.rest('a1', [v1]))).toEqual([]);
 });
 
-test('a write that nobody knows at the end is lost', () => {
+test('reports a write that the final read does not cover', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1').read(1000, 1001, '', [], final);
   expect(violations(history)).toEqual([
     'put 1 of "v1" by writer through n1 (QUORUM, 0 ms - 5 ms) was acknowledged by 2 replicas (2 fsynced) as 1/1/1, and ' +
-      'final read 2 by reader through n1 (ALL, 1000 ms - 1001 ms) does not know of it: its context {} does not cover the dot',
+      'final read 2 by reader through n1 (ALL, 1000 ms - 1001 ms) lacks it: its context {} does not cover the dot',
   ]);
 });
 
-test('a write that the clock covers and that nothing superseded is lost', () => {
+test('reports a write that the clock covers but no version superseded', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 0, 6, 'b1', { causality: 'add-sibling' })
     .read(1000, 1001, 'a1 b1', [{ dot: 'b1', value: 'v2' }], final);
   expect(violations(history)).toHaveLength(1);
-  expect(violations(history)[0]).toContain('neither holds it nor any version that came after it');
+  expect(violations(history)[0]).toContain('holds neither it nor a version that superseded it');
 });
 
-test('what a home lacks at rest is lost there, and named', () => {
+test('names the replica that lacks a write at the end', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1');
   history.rest('a1', [v1], 'n1').rest('a1', [v1], 'n2').rest('', [], 'n3');
-  expect(violations(history)).toEqual([expect.stringContaining('at rest n3 does not know of it')]);
+  expect(violations(history)).toEqual([expect.stringContaining('at the end n3 lacks it')]);
 });
 
-test('a write with a context supersedes what it covers, through a chain that is gone too', () => {
+test('follows a chain of superseded versions', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, 'b1', { context: seen('a1') })
@@ -47,7 +47,7 @@ test('a write with a context supersedes what it covers, through a chain that is 
   expect(violations(history)).toEqual([]);
 });
 
-test('the chain must end in something that is there', () => {
+test('requires the chain to end in a surviving version', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, 'b1', { context: seen('a1') })
@@ -56,7 +56,7 @@ test('the chain must end in something that is there', () => {
   expect(violations(history)).toHaveLength(2);
 });
 
-test('a single dot of a context is superseded, and the dots before it are not', () => {
+test('an individual dot in a context does not supersede earlier dots', () => {
   const history = (context: ReturnType<typeof seen>): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'a1', { causality: 'add-sibling' })
@@ -70,7 +70,7 @@ test('a single dot of a context is superseded, and the dots before it are not', 
   expect(violations(history(seen('')))).toEqual([expect.stringContaining('put 2 of "v2"')]);
 });
 
-test('a write of unknown outcome may supersede, one that was not applied may not', () => {
+test('a write with an unknown outcome may supersede, but a rejected write may not', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, undefined, { context: seen('a1') });
@@ -78,7 +78,7 @@ test('a write of unknown outcome may supersede, one that was not applied may not
   expect(violations(history)).toEqual([]);
 });
 
-test('any dot of one request stands for all', () => {
+test('accepts any dot of a retried request', () => {
   const id = { write: 1, requestId: 'aa', causality: 'add-sibling' } as const;
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, id)
@@ -87,19 +87,19 @@ test('any dot of one request stands for all', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('ONE acknowledges too', () => {
+test('applies to writes at ONE', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1', { level: 'one' }).rest('', []);
   expect(violations(history)).toHaveLength(1);
 });
 
-test('a final read at a quorum need not meet the only copy of a write at ONE', () => {
+test('a final quorum read may miss the only copy of a write at ONE', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', { level: 'one' })
     .read(1000, 1001, '', [], { final: true, level: 'quorum' });
   expect(violations(history)).toEqual([]);
 });
 
-test('what was lost with its disks is no violation, what should have survived is', () => {
+test('excuses a write only if all its copies may have been lost', () => {
   const lost = (count: number, lost: 'everything' | 'recent' | 'records' | 'unsynced'): HandMadeHistory => {
     const history = new HandMadeHistory().put('v1', 0, 5, 'a1').rest('', []);
     for (let i = 1; i <= count; i++) history.loss(`n${i}`, 10, lost);
@@ -112,12 +112,12 @@ test('what was lost with its disks is no violation, what should have survived is
   expect(violations(lost(2, 'records'))).toHaveLength(1);
 });
 
-test('a disk that was lost before the write was sent excuses nothing', () => {
+test('ignores a disk that was lost before the write was sent', () => {
   const history = new HandMadeHistory().put('v1', 20, 25, 'a1').rest('', []);
   expect(violations(history.loss('n1', 10, 'everything').loss('n2', 10, 'everything'))).toHaveLength(1);
 });
 
-test('buffered copies go with the power, one fsynced copy does not', () => {
+test('a power failure excuses buffered copies but not an fsynced copy', () => {
   const history = (synced: number): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'a1', { durability: 'buffered', outcome: done('a1', seen('a1'), { synced }) })
@@ -128,7 +128,7 @@ test('buffered copies go with the power, one fsynced copy does not', () => {
   expect(violations(history(1))).toHaveLength(1);
 });
 
-test('hints are promised while their holder keeps its disk', () => {
+test('a hinted write must survive while the hint holder keeps its disk', () => {
   const history = (): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'x1', {
@@ -144,7 +144,7 @@ test('hints are promised while their holder keeps its disk', () => {
   expect(violations(all)).toEqual([]);
 });
 
-test('where the last write wins, the last must be there', () => {
+test('last-write-wins must keep the latest write', () => {
   const policy = { conflictPolicy: 'last-write-wins' } as const;
   const early = { dot: 'a1', value: 'v1', writtenAt: 10 };
   const late = { dot: 'b1', value: 'v2', writtenAt: 20 };
@@ -159,7 +159,7 @@ test('where the last write wins, the last must be there', () => {
   expect(violations(history(early))).toEqual([expect.stringContaining('put 2 of "v2"')]);
 });
 
-test('of equal times the greater dot wins', () => {
+test('the greater dot wins a timestamp tie', () => {
   const history = new HandMadeHistory({ conflictPolicy: 'last-write-wins' })
     .put('v1', 0, 5, 'a2')
     .put('v2', 0, 5, 'b1')
@@ -169,13 +169,13 @@ test('of equal times the greater dot wins', () => {
   expect(violations(history)).toEqual([expect.stringContaining('put 2 of "v2"')]);
 });
 
-test('an absent key may hold a deletion that nobody sees', () => {
+test('an absent key may hide a deletion', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1');
   history.delete(10, 15, 'a2', { context: seen('a1') }).read(1000, 1001, 'a2', [], final);
   expect(violations(history)).toEqual([]);
 });
 
-test('without an observer an unknown overwrite that nobody saw excuses, with one it does not', () => {
+test('an unseen overwrite excuses a loss only without a disk observer', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15)
@@ -196,7 +196,7 @@ test('a context must not supersede more than it covers', () => {
   ]);
 });
 
-test('the answer to a write must not cover what its writer never read', () => {
+test('the response to a write must not cover unread versions', () => {
   const context = seen('');
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', { causality: 'add-sibling' })
@@ -221,7 +221,7 @@ test('a write that adds a sibling supersedes nothing', () => {
   ]);
 });
 
-test('of a key that was touched, the first version with a value is that of the put', () => {
+test('attributes the first version with a value to the put, not a later touch', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a2', { causality: 'add-sibling' })
     .put('v2', 10, 15, 'b1', { context: seen('', 'a2') })
@@ -235,7 +235,7 @@ test('of a key that was touched, the first version with a value is that of the p
   expect(violations(history)).toEqual([]);
 });
 
-/** The epoch of `v1` is closed. A writer that came with this context writes `v2`, and nothing says what `v2` superseded. */
+/** The epoch of `v1` is compacted, so the clock of `v2` doesn't show what it superseded. */
 const closed = 'a.1.* a.2.1';
 const overClosed = (context: string): HandMadeHistory =>
   new HandMadeHistory()
@@ -244,17 +244,17 @@ const overClosed = (context: string): HandMadeHistory =>
     .put('v2', 20, 25, 'a.2.2', { context: seen(closed) })
     .rest('a.1.* a.2.2', [{ dot: 'a.2.2', clock: 'a.2.1', value: 'v2' }]);
 
-test('a write of a closed epoch was superseded if the writer of a later version had read it', () => {
+test('a write in a compacted epoch is superseded if a later writer had read it', () => {
   expect(violations(overClosed('read'))).toEqual([]);
 });
 
-test('a closed epoch that hides what its reader was not shown is a loss', () => {
+test('reports a write in a compacted epoch that the later writer never read', () => {
   expect(violations(overClosed('nothing'))).toEqual([
-    expect.stringContaining('neither holds it nor any version'),
+    expect.stringContaining('holds neither it nor a version'),
   ]);
 });
 
-test('a write of a closed epoch was superseded if the replica held it that made a later version', () => {
+test('a write in a compacted epoch is superseded if a later coordinating replica held it', () => {
   const history = (replaced: readonly string[]): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'a1')
@@ -266,7 +266,7 @@ test('a write of a closed epoch was superseded if the replica held it that made 
   expect(violations(history([]))).toHaveLength(1);
 });
 
-test('a version that lost entries of closed epochs still supersedes what it had seen', () => {
+test('a version still supersedes what it had seen after its clock is compacted', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 20, 25, 'b1', { context: seen('a1') })
@@ -275,7 +275,7 @@ test('a version that lost entries of closed epochs still supersedes what it had 
   expect(violations(history)).toEqual([]);
 });
 
-test('so does one whose clock lost them before anybody saw it', () => {
+test('a version still supersedes what it had seen if its clock was compacted before anyone saw it', () => {
   const history = (context: string): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'a1')

@@ -1,30 +1,27 @@
 /**
- * Promise 1 (docs/concepts/consistency.md, "Guarantees"): a write that was acknowledged and that nothing superseded is read
- * after the faults, and is on every replica at rest.
+ * Guarantee 1 (docs/concepts/consistency.md, "Guarantees"): an acknowledged write that was not superseded is readable after the
+ * faults, and is on every replica at the end of the run.
  *
- * Gone is legitimate where a write that is still there, or was itself superseded by one that is, had seen it. Who saw what is
- * taken from contexts and from the clocks of versions that really existed: a dot that a record's clock covers, and that no
- * version ever superseded, is a loss. For closed epochs, of which clocks prove nothing, `closed-epochs.ts` finds it out in
- * another way. A write of unknown outcome may supersede, one that was reported as not applied may not. Retries with one
- * request id are one write: any of their dots stands for all. Where the last write wins, what is there must be the write
- * itself or later in the order (written-at, dot) of ADR 4.
+ * A write may disappear only if a chain of superseding writes leads from it to a version that still exists. The chain is built from
+ * contexts and from the clocks of versions that really existed, so a dot that a record's clock covers but no version superseded is
+ * lost. Clocks prove nothing about compacted epochs, which `closed-epochs.ts` handles. A write with an unknown outcome may
+ * supersede others, but one reported as not applied may not. Retries with the same request ID are one write, and any of their dots
+ * represents it. Under last-write-wins, the surviving version must be the write itself or a later one in the (written-at, dot)
+ * order of ADR 4.
  *
- * The level does not matter: also what ONE replica acknowledged has to spread. What is promised after disks were lost is
- * the business of `copies-left.ts`: the write must survive if more homes acknowledged it than lost memory since it was
- * sent, or more had fsynced it than lost what is fsynced; otherwise nothing is promised. What was acknowledged by hints alone
- * (ANY, and sloppy hand-off where all homes are away) is promised while the node that took it keeps its disk, and more homes
- * were hinted than nodes lost theirs since: stand-ins as well as homes. Hints are fsynced and go when their home has fsynced, so
- * power takes nothing. A final read at fewer than ALL replicas
- * is held to a write only if the copies left and the replicas asked are more than N together.
+ * The guarantee holds at every level, even ONE. After disk loss (`copies-left.ts`), a write must survive only if more replicas
+ * acknowledged it than have lost data since it was sent, or more fsynced it than have lost fsynced data. A write acknowledged by
+ * hints alone (at ANY, or with sloppy handoff while all replicas are down) must survive if the node that accepted it keeps its
+ * disk, and there were more hints than disks lost since, counting fallback nodes. Power loss doesn't affect hints, which are
+ * fsynced and kept until their target has fsynced. A final read below ALL must see a write only if the remaining copies plus the
+ * replicas read exceed N.
  *
- * Also here: a write with a context supersedes no more than that context covers, and one that adds a sibling supersedes
- * nothing. What else it covered would be gone although nobody had read it (ADR 3).
+ * Also checked: a write supersedes no more than its context covers, and an add-sibling write supersedes nothing (ADR 3). Versions
+ * covered by a tombstone that may have been collected count as superseded (`collected.ts`).
  *
- * What a tombstone covered that may be collected by then counts as superseded, known and gone (`collected.ts`).
- *
- * Not checked: values that expired are looked at as versions, as if they were deletions. Without an observer of the disks,
- * a write of unknown outcome and unknown dot excuses whatever the final context covers. With a home that stays
- * damaged the state at rest is not compared (`replicas-converge` says so).
+ * Limits: expired values are treated as deletions. Without a disk observer, a write with an unknown outcome and an unknown dot
+ * excuses anything that the final context covers. The final state is not compared if a replica stays corrupt, which
+ * `replicas-converge` reports.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -90,7 +87,7 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
     for (const write of promised) {
       const loss = state.lossOf(write);
       if (loss === undefined) continue;
-      const message = `${attemptText(write)} was acknowledged by ${ackText(write)}, and at rest ${nodes.join(', ')} ${loss}`;
+      const message = `${attemptText(write)} was acknowledged by ${ackText(write)}, but at the end ${nodes.join(', ')} ${loss}`;
       violations.push(violationOf(name, key, [write], run.endedMs, message));
     }
   }
@@ -116,13 +113,13 @@ function ackText(write: DoneWrite): string {
   return `${who} as ${dot}`;
 }
 
-/** What is left of a key, somewhere: what it holds, and everything that these versions came after. */
+/** The versions of a key that one replica or read has at the end, and all versions that they superseded. */
 class FinalState {
   readonly #key: KeyHistory;
   readonly #known: KnownVersions;
   readonly #context: SeenContext;
   readonly #held: ReadonlySet<DotName>;
-  /** Writes that may have superseded something without anybody seeing them. */
+  /** Writes that may have superseded a version without being observed. */
   readonly #unseen: readonly WriteAttempt[];
   readonly #superseded = new ClockFloor<true>();
   readonly #alive = new Set<number>();
@@ -142,24 +139,24 @@ class FinalState {
     if (key.conflictPolicy === 'siblings') this.#follow(held);
   }
 
-  /** How the write is missing, in words that follow "the read ..."; `undefined`: it is not. */
+  /** Describes how the write is missing, as a phrase that follows "the read". Returns `undefined` if it is not missing. */
   lossOf(write: DoneWrite): string | undefined {
     const dot = write.outcome.dot as DotName;
     if (!seenCovers(this.#context, dot))
-      return `does not know of it: its context ${clockText(this.#context.clock)} does not cover the dot`;
+      return `lacks it: its context ${clockText(this.#context.clock)} does not cover the dot`;
     if (this.#held.has(dot) || this.#unseen.some((other) => maySupersede(other, dot))) return undefined;
     if (this.#key.conflictPolicy === 'last-write-wins') return this.#overtaken(dot);
     if (this.#alive.has(write.write) || this.#superseded.sourceOf(dot, partsOf(dot)) !== undefined)
       return undefined;
-    return `has a clock that covers it, but neither holds it nor any version that came after it (it holds ${heldText(this.#held)})`;
+    return `has a clock that covers it, but holds neither it nor a version that superseded it (it holds ${heldText(this.#held)})`;
   }
 
-  /** Everything that the held versions had seen, and what those had seen that they superseded, and so on. */
+  /** Collects the versions that the held versions superseded, transitively. */
   #follow(held: readonly DotName[]): void {
     const { byDot, byWrite } = this.#known;
     const done = new Set<DotName>();
     const waiting: DotName[] = [...held];
-    // What a context says of single dots no clock repeats: where nobody knows the version that it led to, they may be its work.
+    // Clocks don't record a context's individual dots, so an unobserved write may have superseded them.
     for (const { context } of this.#known.unseen) {
       for (const single of context?.dots ?? []) {
         this.#superseded.addDot(single, true);
@@ -201,7 +198,7 @@ class FinalState {
   #overtaken(dot: DotName): string | undefined {
     const { byDot } = this.#known;
     const write = byDot.get(dot);
-    // Never seen anywhere but in its answer: its time is not known.
+    // The version appeared only in the write's response, so its timestamp is unknown.
     if (write?.writtenAtMicros === undefined && this.#held.size > 0) return undefined;
     for (const other of this.#held) {
       const version = byDot.get(other);
@@ -219,7 +216,7 @@ function stateOfRead(key: KeyHistory, run: RunHistory, known: KnownVersions, rea
     const held = [...versions.map((version) => version.dot), ...collected];
     return new FinalState(key, run, known, context, held);
   }
-  // "Absent" hides deletions and what has expired: any of those that the context covers may be what is held.
+  // An absent key hides deletions and expired values, so the record may hold any of them that the context covers.
   const hidden: KnownVersion[] = [];
   for (const version of known.byDot.values()) {
     if (version.mayBeHidden && seenCovers(context, version.dot)) hidden.push(version);
@@ -228,7 +225,7 @@ function stateOfRead(key: KeyHistory, run: RunHistory, known: KnownVersions, rea
   return new FinalState(key, run, known, context, held);
 }
 
-/** True when the write, if it happened, may have seen the dot. */
+/** Returns true if the write may have seen the dot, assuming that it was applied. */
 function maySupersede({ action, causality, context }: WriteAttempt, dot: DotName): boolean {
   if (context !== undefined && (causality === 'context' || action === 'touch'))
     return seenCovers(context, dot);
@@ -254,7 +251,7 @@ function isLater(a: KnownVersion, b: KnownVersion): boolean {
   return (replica - b.parts.replica || epoch - b.parts.epoch || counter - b.parts.counter) > 0;
 }
 
-/** ADR 3: what a write supersedes that says what it has seen, and what it answers with, is no more than that. */
+/** Checks that neither a write's version nor its response covers more than the context that it sent (ADR 3). */
 function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violation[]): void {
   const reported = new Set<number>();
   for (const [write, versions] of known.byWrite) {
@@ -271,7 +268,7 @@ function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violat
       const [attempt] = attempts;
       if (attempt === undefined) continue;
       reported.add(write);
-      const message = `${attemptText(attempt)} made ${dot} with the clock ${clockText(clock)}, which supersedes ${excessOf(clock, contexts[0] as SeenContext)}: its writer had not read that`;
+      const message = `${attemptText(attempt)} created ${dot} with the clock ${clockText(clock)}, which supersedes ${excessOf(clock, contexts[0] as SeenContext)}: its writer had not read that`;
       violations.push(violationOf(name, key, attempts, attempt.invokedMs, message));
     }
   }
@@ -291,12 +288,12 @@ function checkContexts(key: KeyHistory, known: KnownVersions, violations: Violat
     const excess =
       excessOf(clock, sent) ?? context.dots.find((single) => single !== dot && !seenCovers(sent, single));
     if (excess === undefined) continue;
-    const message = `${attemptText(write)} was answered with a context that covers ${excess}, which its writer had not read`;
+    const message = `${attemptText(write)} returned a context that covers ${excess}, which its writer had not read`;
     violations.push(violationOf(name, key, [write], write.returnedMs, message));
   }
 }
 
-/** What a writer says that it has seen; `undefined`: what the coordinating replica holds. */
+/** Returns what the writer declared it had seen, or `undefined` if it replaces whatever the coordinating replica holds. */
 function sightOf({ causality, context }: WriteAttempt): SeenContext | undefined {
   if (causality === 'add-sibling') return nothingSeen;
   return causality === 'context' ? context : undefined;
@@ -304,7 +301,7 @@ function sightOf({ causality, context }: WriteAttempt): SeenContext | undefined 
 
 const nothingSeen: SeenContext = { clock: [], dots: [] };
 
-/** A dot that the clock covers and the context does not. */
+/** Returns a dot that the clock covers but the context does not. */
 function excessOf(clock: ClockEntries, context: SeenContext): DotName | undefined {
   for (const [replica, epoch, counter] of clock) {
     const parts = { replica, epoch, counter };

@@ -3,13 +3,13 @@ import { checkers, checkRun } from './all-checkers.ts';
 import { HandMadeHistory, seen } from './hand-made-history.ts';
 import type { KeyHistory, RunHistory } from './history.ts';
 
-test('a violation carries the name of its checker, its key and the attempts', () => {
+test('a violation includes its checker, key and attempts', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1').read(6, 7, '', []);
   const run = history.run();
   expect(checkRun(run)).toEqual([
     {
       checker: 'quorum-reads-never-go-back',
-      message: expect.stringContaining('knew 1/1/1'),
+      message: expect.stringContaining('saw 1/1/1'),
       bucket: 'b',
       key: 'k',
       attempts: [1, 2],
@@ -19,7 +19,7 @@ test('a violation carries the name of its checker, its key and the attempts', ()
   for (const { checker } of checkRun(run)) expect(checkers.has(checker)).toBe(true);
 });
 
-/** One replica that does everything right: each operation begins when the one before has ended. */
+/** Builds a sequential history of one correct replica. */
 function orderlyKey(key: string, operations: number): KeyHistory {
   const history = new HandMadeHistory({ key });
   let context = seen('');
@@ -50,6 +50,6 @@ function orderlyRun(): RunHistory {
   return { keys, memoryLosses: [], healedMs: 400, endedMs: 600, omniscient: true };
 }
 
-test('nothing is wrong with an orderly run', () => {
+test('accepts a correct run', () => {
   expect(checkRun(orderlyRun())).toEqual([]);
 });

@@ -1,5 +1,3 @@
-/** All checkers of a history, and the one call that applies them. */
-
 import { acknowledgedNotLost } from './acknowledged-not-lost.ts';
 import { deletedStaysDeleted } from './deleted-stays-deleted.ts';
 import { dotNamesOneValue } from './dot-names-one-value.ts';
@@ -14,7 +12,7 @@ import { requestCountsOnce } from './request-counts-once.ts';
 import { sessionGuarantees } from './session-guarantees.ts';
 import { supersededStaysSuperseded } from './superseded-stays-superseded.ts';
 
-/** By the name that their violations carry, in the order of the promises. */
+/** All checkers by name, in the order of the guarantees. */
 export const checkers: ReadonlyMap<string, Checker> = new Map<string, Checker>([
   ['acknowledged-not-lost', acknowledgedNotLost],
   ['not-applied-never-read', notAppliedNeverRead],
@@ -30,7 +28,7 @@ export const checkers: ReadonlyMap<string, Checker> = new Map<string, Checker>([
   ['linearizable-register', linearizableRegister],
 ]);
 
-/** Every promise, for every key. The history must be complete: what is known of a key is computed once. */
+/** Runs every checker on every key. The history must be complete, because results for each key are cached. */
 export function checkRun(run: RunHistory): Violation[] {
   const violations: Violation[] = [];
   for (const key of run.keys) {

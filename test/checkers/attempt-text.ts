@@ -1,11 +1,11 @@
-/** How violations speak: attempts by id and time, so that a person finds them in the trace. */
+/** Formats attempts for violation messages, with the ID and times needed to find them in the trace. */
 
 import type { Attempt, KeyHistory, Violation, WriteAttempt } from './history.ts';
 
 /** `put 12 of "v3" by ann through n2 (QUORUM, 40-55 ms)`. */
 export function attemptText(attempt: Attempt): string {
   const { id, client, node, level, invokedMs, returnedMs } = attempt;
-  const until = returnedMs === Number.POSITIVE_INFINITY ? 'never answered' : `${returnedMs} ms`;
+  const until = returnedMs === Number.POSITIVE_INFINITY ? 'no response' : `${returnedMs} ms`;
   return `${whatText(attempt)} ${id}${valueText(attempt)} by ${client} through ${node} (${level.toUpperCase()}, ${invokedMs} ms - ${until})`;
 }
 
@@ -18,7 +18,7 @@ function valueText(attempt: Attempt): string {
   return attempt.kind === 'write' && attempt.value !== undefined ? ` of "${attempt.value}"` : '';
 }
 
-/** Several attempts in one list: `put 3, put 5`. */
+/** Formats a list such as `put 3, put 5`. */
 export function attemptsText(attempts: readonly WriteAttempt[]): string {
   return attempts.map((attempt) => `${attempt.action} ${attempt.id}`).join(', ');
 }

@@ -1,4 +1,4 @@
-/** The join of many clocks that remembers who raised each entry, so that a violation can name the attempt to blame. */
+/** A join of vector clocks that records the source of each entry, so that a violation can name the responsible attempt. */
 
 import { allWrites, type ClockEntries, type DotName, type SeenContext } from './history.ts';
 
@@ -7,7 +7,6 @@ interface Entry<Source> {
   source: Source;
 }
 
-/** A dot, taken apart. */
 export interface DotParts {
   readonly replica: number;
   readonly epoch: number;
@@ -24,7 +23,7 @@ export function partsOf(dot: DotName): DotParts {
   };
 }
 
-/** How many writes of the actor the clock knows; 0 when none. */
+/** Returns the actor's counter in the clock, or 0 if it has none. */
 export function counterIn(clock: ClockEntries, replica: number, epoch: number): number {
   let counter = 0;
   for (const entry of clock) {
@@ -34,7 +33,7 @@ export function counterIn(clock: ClockEntries, replica: number, epoch: number): 
   return counter;
 }
 
-/** True when the clock knows the dot. `clockCovers` for a dot that was taken apart once. */
+/** Like `clockCovers`, but takes a parsed dot. */
 export function coversParts(clock: ClockEntries, { replica, epoch, counter }: DotParts): boolean {
   return counterIn(clock, replica, epoch) >= counter;
 }
@@ -43,26 +42,26 @@ export class ClockFloor<Source> {
   readonly #actors = new Map<number, Map<number, Entry<Source>>>();
   readonly #dots = new Map<DotName, Source>();
 
-  /** Joins a clock, but for closed entries: they claim to know all writes, and are no proof that anybody has seen one. */
+  /** Joins a clock, ignoring compacted entries. They cover all writes of an epoch, so they don't prove that any write was seen. */
   raise(clock: ClockEntries, source: Source): void {
     for (const [replica, epoch, counter] of clock) {
       if (counter !== allWrites) this.#raise(replica, epoch, counter, source);
     }
   }
 
-  /** Adds one dot alone, without the actor's earlier ones. */
+  /** Adds a single dot without the actor's earlier dots. */
   addDot(dot: DotName, source: Source): void {
     if (!this.#dots.has(dot)) this.#dots.set(dot, source);
   }
 
-  /** Who brought in what covers the dot; `undefined`: nobody. */
+  /** Returns the source of the entry that covers the dot, if any. */
   sourceOf(dot: DotName, parts: DotParts): Source | undefined {
     const entry = this.#actors.get(parts.replica)?.get(parts.epoch);
     if (entry !== undefined && entry.counter >= parts.counter) return entry.source;
     return this.#dots.get(dot);
   }
 
-  /** Something of the floor that the context has not seen, and who brought it in. */
+  /** Returns a dot of the floor that the context doesn't cover, and its source. */
   missingIn(context: SeenContext): { readonly dot: DotName; readonly source: Source } | undefined {
     for (const [replica, epochs] of this.#actors) {
       for (const [epoch, { counter, source }] of epochs) {

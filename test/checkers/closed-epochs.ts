@@ -1,7 +1,7 @@
 /**
- * What can be told of writes whose epochs were closed. A closed entry in a clock claims that all writes of its epochs are known, and
- * clocks of versions leave those epochs out. So neither proves that a writer had seen a write. That is learned from the writer's own
- * context instead: from the versions in the answer that it came with, and from what the replica held that made the version.
+ * Determines which writes in compacted epochs a writer had seen. Clocks can't show this: a compacted entry covers all writes of its
+ * epochs, and the clocks of versions omit those epochs. The evidence comes instead from the response that supplied the writer's
+ * context, and from what the coordinating replica held.
  */
 
 import { coversParts, partsOf } from './clock-floor.ts';
@@ -15,12 +15,12 @@ import {
   type WriteAttempt,
 } from './history.ts';
 
-/** The closed entries of a clock. */
+/** Returns the compacted entries of a clock. */
 export function closedIn(clock: ClockEntries): ClockEntries {
   return clock.filter(([, , counter]) => counter === allWrites);
 }
 
-/** All closed entries that anybody has shown: on disks, and in contexts. */
+/** Returns all compacted entries seen on disks or in contexts. */
 export function closedAnywhere(key: KeyHistory): ClockEntries {
   const clocks = [...key.replicas, ...(key.mortal ?? [])].map(({ clock }) => clock);
   for (const { outcome } of key.attempts) if (outcome.kind === 'done') clocks.push(outcome.context.clock);
@@ -29,8 +29,8 @@ export function closedAnywhere(key: KeyHistory): ClockEntries {
 }
 
 /**
- * The versions of closed epochs that a writer had read, by the answer that its context came with. `hidden`: versions that an answer may
- * leave out, because they read as nothing.
+ * Returns the versions in compacted epochs that a writer had read, based on the response that supplied its context. `hidden` lists
+ * versions that a response may omit because they read as absent.
  */
 export function readBefore(
   key: KeyHistory,
@@ -51,7 +51,7 @@ export function readBefore(
   const known = [...versions()];
   const hidden = known.filter(({ mayBeHidden }) => mayBeHidden).map(({ dot }) => dot);
   if (response?.outcome.kind !== 'done') {
-    // It came with an error, or from elsewhere: it is believed.
+    // The context came from an error or another source, so trust it.
     return known.map(({ dot }) => dot).filter(isClosed);
   }
   if (response.kind === 'write') return response.outcome.dot === undefined ? [] : [response.outcome.dot];

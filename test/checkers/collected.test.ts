@@ -1,5 +1,3 @@
-/** What old tombstones excuse, and what they do not. */
-
 import { expect, test } from 'vitest';
 import { acknowledgedNotLost } from './acknowledged-not-lost.ts';
 import { mayBeCollected, withCollected } from './collected.ts';
@@ -18,7 +16,7 @@ function withTombstone(run: RunHistory, mortal: MortalRecord = tombstone): reado
   return [dying, { ...run, keys: [dying] }];
 }
 
-test('a context is filled with what old tombstones covered, from the moment at which they may be gone', () => {
+test('extends a context with old tombstones once they may be collected', () => {
   const key = { mortal: [tombstone] } as unknown as KeyHistory;
   expect(withCollected(key, seen('c1'), 499)).toEqual(seen('c1'));
   const filled = withCollected(key, seen('a1 c1'), 500);
@@ -28,7 +26,7 @@ test('a context is filled with what old tombstones covered, from the moment at w
   expect(mayBeCollected(key, dot('a3'), 500)).toBe(false);
 });
 
-/** A value that was deleted, and is not known of any more; `atMs`: since when. */
+/** A deleted value that the replicas have forgotten since `atMs`. */
 function forgotten(atMs: number): HandMadeHistory {
   return new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
@@ -36,14 +34,14 @@ function forgotten(atMs: number): HandMadeHistory {
     .read(atMs, atMs + 5, '', []);
 }
 
-test('a reader need not hear of what a collected tombstone had covered', () => {
+test('a read need not cover a collected tombstone', () => {
   expect(quorumReadsNeverGoBack(...withTombstone(forgotten(495).run()))).toEqual([]);
   expect(quorumReadsNeverGoBack(...withTombstone(forgotten(490).run()))).not.toEqual([]);
   const smaller = { ...tombstone, dots: [dot('c1')], clock: clock('c1') };
   expect(quorumReadsNeverGoBack(...withTombstone(forgotten(600).run(), smaller))).not.toEqual([]);
 });
 
-test('what was deleted and collected is not lost, and what raced the deletion is', () => {
+test('collection excuses a deleted write but not a concurrent one', () => {
   const gone = forgotten(600).rest('', []);
   expect(acknowledgedNotLost(...withTombstone(gone.run()))).toEqual([]);
   expect(acknowledgedNotLost(...withTombstone(gone.run(), { ...tombstone, mayGoMs: 2_001 }))).not.toEqual([]);
@@ -55,14 +53,14 @@ test('what was deleted and collected is not lost, and what raced the deletion is
   expect(others).toEqual([]);
 });
 
-test('nothing excuses a value that comes back', () => {
+test('never excuses a resurrected value', () => {
   const back = forgotten(600).read(700, 705, 'a1', [{ dot: 'a1', value: 'v1' }]);
   expect(deletedStaysDeleted(...withTombstone(back.run()))).toHaveLength(1);
   const held = forgotten(600).rest('a1', [{ dot: 'a1', value: 'v1' }], 'n3');
   expect(deletedStaysDeleted(...withTombstone(held.run()))).toHaveLength(1);
 });
 
-test('one home has collected an old tombstone, and another has not', () => {
+test('accepts an old tombstone that only some replicas have collected', () => {
   const state = { record: 'ab', versions: [version({ dot: 'b1' })], clock: clock('a1 b1') };
   const [key] = new HandMadeHistory().run().keys;
   const differ = (isAged: boolean): KeyHistory => ({

@@ -1,15 +1,14 @@
 /**
- * What collected tombstones excuse. A replica that dropped a dead record knows nothing of the key any more, and a reader of it
- * learns nothing: the promises about contexts and superseded writes count as if it still told what the record had covered.
- * What must never happen, collected or not, is that a value comes back; that is looked at without any excuse.
+ * Adjusts the guarantees for collected tombstones. A replica that collects a tombstone forgets the key, so the checkers treat later
+ * responses as if they still covered what the tombstone did. Collection never excuses a resurrected value.
  *
- * Whether a record *may* go is the business of `world/collection-observer.ts`, which sees the disks.
+ * `world/collection-observer.ts` checks whether the collection itself was safe.
  */
 
 import { coversParts, partsOf } from './clock-floor.ts';
 import type { ClockEntries, DotName, KeyHistory, SeenContext } from './history.ts';
 
-/** The context with all that was covered by records which may be gone by then. */
+/** Extends the context with the clocks of records that may have been collected by `atMs`. */
 export function withCollected(key: KeyHistory, context: SeenContext, atMs: number): SeenContext {
   const gone = key.mortal?.filter(({ mayGoMs }) => mayGoMs <= atMs) ?? [];
   if (gone.length === 0) return context;
@@ -30,13 +29,13 @@ export function withCollected(key: KeyHistory, context: SeenContext, atMs: numbe
   return { clock, dots: [...dots].filter((dot) => !coversParts(clock, partsOf(dot))) };
 }
 
-/** Versions of records which may be gone by then. */
+/** Returns the versions of records that may have been collected by `atMs`. */
 export function collectedDots(key: KeyHistory, atMs: number): readonly DotName[] {
   const gone = key.mortal?.filter(({ mayGoMs }) => mayGoMs <= atMs) ?? [];
   return [...new Set(gone.flatMap(({ dots }) => dots))];
 }
 
-/** True when a record that may be gone by then had covered the dot. */
+/** Returns true if the dot was covered by a record that may have been collected by `atMs`. */
 export function mayBeCollected(key: Pick<KeyHistory, 'mortal'>, dot: DotName, atMs: number): boolean {
   const parts = partsOf(dot);
   return (

@@ -1,28 +1,28 @@
 /**
- * How many copies of something acknowledged are still there for certain, after disks were lost. Everything that a promise
- * loses by a `MemoryLoss` is decided here and nowhere else.
+ * Computes how many copies of an acknowledged write must remain after disk loss. This is the only place where a `MemoryLoss`
+ * weakens a guarantee.
  *
- * Each home that lost memory can have had at most one copy, so at least `acked - homes that lost` are left. A copy that was
- * fsynced survives a loss of power, so `synced - homes that lost what was fsynced` is another lower bound, and the better of
- * the two counts. Records that rotted count as lost, but for one case: rot is noticed, and a replica takes nothing
- * less for a damaged record than the merge of so many others that every quorum is among them (`restoreResponsesOf` in
- * src/core/coordinator). So what a quorum of two or more acknowledged comes back, if nothing else was lost.
+ * Each replica holds at most one copy, so at least `acked - replicas that lost data` remain. Fsynced copies survive power loss, so
+ * `synced - replicas that lost fsynced data` is a second lower bound, and the larger one applies.
+ *
+ * Corrupt records count as lost, with one exception. A replica detects corruption and restores the record from enough peers to
+ * intersect every quorum (`restoreResponsesOf` in src/core/coordinator). A write acknowledged by a quorum of two or more is
+ * therefore restored, if nothing else was lost.
  */
 
 import type { HistoryLevel, KeyHistory, MemoryLoss, RunHistory } from './history.ts';
 
-/** On how many distinct homes something was when it was acknowledged, and how many of these had fsynced. */
+/** The number of distinct replicas that held a write when it was acknowledged, and how many had fsynced it. */
 export interface Copies {
   readonly acked: number;
   readonly synced: number;
 }
 
-/** The majority of n replicas. */
 export function quorumOf(n: number): number {
   return Math.floor(n / 2) + 1;
 }
 
-/** Replicas that the level needs of n. ANY counts as one: what a hint promises is another matter. */
+/** Returns how many of n replicas the level requires. ANY counts as one, and hints are handled separately. */
 export function responsesOf(level: HistoryLevel, n: number): number {
   switch (level) {
     case 'any':
@@ -39,14 +39,14 @@ export function responsesOf(level: HistoryLevel, n: number): number {
   }
 }
 
-/** The level as it holds for any number of homes: TWO of three meet a quorum, and TWO of five do not. */
+/** Returns the level that holds for any replication factor. For example, TWO is a quorum of three but not of five. */
 export function levelOfAnyNumber(level: HistoryLevel): HistoryLevel {
   return level === 'two' || level === 'three' ? 'one' : level;
 }
 
 /**
- * On how many homes an acknowledged write is. Where the owners of the key have changed, an answer may have counted nodes of two sets: then
- * only the level says how many of each. A hint may have stood in for any of them.
+ * Returns how many replicas hold an acknowledged write. After a membership change, the response may have counted nodes from two
+ * replica sets, so only the level gives a bound for each set. A hint may have replaced any of those copies.
  */
 export function copiesOf(
   {
@@ -65,7 +65,7 @@ export function copiesOf(
   return { acked: Math.min(acked, certain), synced: Math.min(synced, certain) };
 }
 
-/** The losses of this key on its homes, in order of time. */
+/** Returns the data losses on this key's replicas, in time order. */
 export function lossesOfReplicas(
   key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerReplicas'>,
   run: Pick<RunHistory, 'memoryLosses'>,
@@ -84,7 +84,7 @@ function isReplica(
   return replicas.includes(node) || formerReplicas?.includes(node) === true;
 }
 
-/** Homes that hold for certain, at `untilMs`, what `copies` of them acknowledged after `fromMs`. 0: nothing is promised. */
+/** Returns how many of the `copies` acknowledged after `fromMs` must remain at `untilMs`. Zero means no guarantee. */
 export function copiesLeft(
   losses: readonly MemoryLoss[],
   replicas: number,

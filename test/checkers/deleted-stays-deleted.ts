@@ -1,12 +1,12 @@
 /**
- * Promise 5 (docs/concepts/consistency.md): a deleted key stays deleted. What an acknowledged delete had seen is not shown again
- * (`reappearance.ts` says by which reads, and at rest), and a value whose lifetime is over is not read as live.
+ * Guarantee 5 (docs/concepts/consistency.md): a deleted key stays deleted. Versions that an acknowledged delete had seen never
+ * reappear (see `reappearance.ts`), and an expired value is never read as live.
  *
- * A value that raced the delete survives it, by design: it is none that the delete had seen. A re-create is another dot. So is
- * a retry of a deleted write that the delete had not seen (docs/internals/causality.md, "Request ids").
+ * A value written concurrently with the delete survives by design. A recreated key has a new dot, and so does a retry that the
+ * delete had not seen (docs/internals/causality.md, "Request ids").
  *
- * Readers compare a deadline with their node's wall clock, so a lifetime is checked only as exactly as those clocks are known
- * (`RunHistory.wallClocks`): a value must not be live when every node's clock is past its deadline, nor gone when none is.
+ * Nodes compare expiry times with their own wall clocks, so the check allows for clock error (`RunHistory.wallClocks`). A value
+ * must be expired once every clock has passed its expiry time, and live while none has.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -30,12 +30,12 @@ export function deletedStaysDeleted(key: KeyHistory, run: RunHistory): readonly 
       if (expiresAtMicros === undefined) continue;
       if (value !== undefined && expiresAtMicros < earliest) {
         const overMs = Math.floor((earliest - expiresAtMicros) / 1_000);
-        const message = `the lifetime of ${dot} was over for ${overMs} ms or more by every clock, but ${attemptText(read)} shows "${value}"`;
+        const message = `${dot} expired at least ${overMs} ms ago on every clock, but ${attemptText(read)} shows "${value}"`;
         violations.push(violationOf(name, key, [read], read.returnedMs, message));
       }
       if (value === undefined && expiresAtMicros > latest) {
         const earlyMs = Math.floor((expiresAtMicros - latest) / 1_000);
-        const message = `${dot} lives for ${earlyMs} ms more by every clock, but ${attemptText(read)} shows it as gone`;
+        const message = `${dot} has at least ${earlyMs} ms left on every clock, but ${attemptText(read)} shows it as expired`;
         violations.push(violationOf(name, key, [read], read.returnedMs, message));
       }
     }

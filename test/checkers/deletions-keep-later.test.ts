@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { KeptValues } from './deletions-keep-later.ts';
 
-test('what was written before a deletion may be gone, and what was written after it began may not', () => {
+test('a range deletion may remove earlier writes but not later ones', () => {
   const kept = new KeptValues('default');
   kept.acknowledged('old', { number: 1, invokedMicros: 5_000 });
   kept.deletes(10_000);

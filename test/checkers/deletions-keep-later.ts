@@ -1,24 +1,24 @@
 /**
- * What StartDelete promises with `written_before` (docs/develop/expiry.md, "Delete many keys"): a value that is written then or later stays, also if its
- * key had been read before. `KeptValues` is of keys that one client writes, one value after the other, and that nothing else deletes. No clock
- * may be wrong.
+ * Checks StartDelete with `written_before` (docs/develop/expiry.md, "Delete many keys"): a value written at or after that time
+ * survives, even if the deletion had already read its key. `KeptValues` assumes that clocks are correct, that one client writes
+ * each key sequentially, and that nothing else deletes the keys.
  */
 
 import type { Violation } from './history.ts';
 
 interface KeptValue {
-  /** Later values of a key have greater ones. */
+  /** Increases with each write to the key. */
   readonly number: number;
   readonly invokedMicros: number;
 }
 
-/** Times are told in whole milliseconds here and there. */
+/** Tolerance for timestamps that are rounded to milliseconds. */
 const spareMicros = 2_000;
 
 export class KeptValues {
   readonly violations: Violation[] = [];
   readonly #bucket: string;
-  /** By key, the last value that was acknowledged. */
+  /** The last acknowledged value of each key. */
   readonly #acknowledged = new Map<string, KeptValue>();
   #deletedBeforeMicros = 0;
 
@@ -26,7 +26,7 @@ export class KeptValues {
     this.#bucket = bucket;
   }
 
-  /** A deletion may have begun that leaves what is written then or later. */
+  /** Records that a deletion with this cutoff may have started. */
   deletes(writtenBeforeMicros: number): void {
     this.#deletedBeforeMicros = Math.max(this.#deletedBeforeMicros, writtenBeforeMicros);
   }
@@ -35,7 +35,7 @@ export class KeptValues {
     this.#acknowledged.set(key, value);
   }
 
-  /** What any read at QUORUM has to show from now on: this value or a later one. `undefined`: nothing. */
+  /** Returns the oldest value that a QUORUM read may return, or `undefined` if the key may be absent. */
   least(key: string): number | undefined {
     const value = this.#acknowledged.get(key);
     if (value === undefined || value.invokedMicros < this.#deletedBeforeMicros + spareMicros)
@@ -43,10 +43,10 @@ export class KeptValues {
     return value.number;
   }
 
-  /** A read has shown these values, and `least` was wanted before it. */
+  /** Checks the values that a read returned against the result of `least` from before the read. */
   read(key: string, numbers: readonly number[], least: number | undefined, atMs: number): void {
     if (least === undefined || numbers.some((number) => number >= least)) return;
-    const message = `value ${least} was written after the deletion had begun, and is gone`;
+    const message = `value ${least} was written after the deletion started, but is missing`;
     this.violations.push({
       checker: 'deletions-keep-later',
       message,

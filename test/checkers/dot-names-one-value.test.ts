@@ -9,7 +9,7 @@ function violations(history: HandMadeHistory): readonly string[] {
 
 const v1 = { dot: 'a1', value: 'v1' };
 
-test('one dot, one value, wherever it is seen', () => {
+test('accepts a dot that has the same value everywhere', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .witness(v1, 1)
@@ -18,24 +18,24 @@ test('one dot, one value, wherever it is seen', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('two values under one dot on disks', () => {
+test('reports two values with one dot on disks', () => {
   const history = new HandMadeHistory().witness(v1, 1).witness({ dot: 'a1', value: 'v2' }, 9, { node: 'n2' });
   expect(violations(history)).toEqual([
     expect.stringMatching(/^1\/1\/1: n2 stored one version at 9 ms: fingerprints/),
   ]);
 });
 
-test('two values under one dot in answers', () => {
+test('reports two values with one dot in responses', () => {
   const history = new HandMadeHistory().read(1, 2, 'a1', [v1]).read(3, 4, 'a1', [{ dot: 'a1', value: 'v2' }]);
   expect(violations(history)).toEqual([expect.stringContaining('values "v1" and "v2" under one dot')]);
 });
 
-test('a value and a deletion under one dot', () => {
+test('reports a value and a deletion with one dot', () => {
   const history = new HandMadeHistory().read(1, 2, 'a1', [v1]).rest('a1', [{ dot: 'a1' }]);
   expect(violations(history)).toEqual([expect.stringContaining('values "v1" and "deletion"')]);
 });
 
-test('clocks, times and deadlines belong to the dot', () => {
+test('compares clocks, timestamps and expiry times', () => {
   const differing = [
     { ...v1, clock: 'b1' },
     { ...v1, writtenAt: 7 },
@@ -48,7 +48,7 @@ test('clocks, times and deadlines belong to the dot', () => {
   }
 });
 
-test('a value that expired is the same version', () => {
+test('treats an expired value as the same version', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 1, 'a1')
     .read(1, 2, 'a1', [{ ...v1, expiresAt: 7 }])
@@ -59,7 +59,7 @@ test('a value that expired is the same version', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('a value that shows after the version was seen expired is held to its writer', () => {
+test('checks a value against its write even after the version was seen expired', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 1, 'a1')
     .read(8, 9, 'a1', [{ dot: 'a1', expiresAt: 7 }])
@@ -69,18 +69,18 @@ test('a value that shows after the version was seen expired is held to its write
   ]);
 });
 
-test('two writes answered with one dot', () => {
+test('reports two writes that returned the same dot', () => {
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a1').put('v2', 6, 9, 'a1'))).toEqual([
-    expect.stringContaining('were both answered with the dot 1/1/1'),
+    expect.stringContaining('both returned the dot 1/1/1'),
   ]);
 });
 
-test('retries of one write are answered with one dot', () => {
+test('allows retries to return the same dot', () => {
   const id = { write: 1, requestId: 'aa' };
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a1', id).put('v1', 6, 9, 'a1', id))).toEqual([]);
 });
 
-test('the dot of one write with the value of another', () => {
+test('reports a dot that carries the value of another write', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1').read(6, 7, 'a1', [{ dot: 'a1', value: 'v2' }]);
   expect(violations(history)).toEqual([
     expect.stringContaining('its value is "v2", but it is the dot of put 1 of "v1"'),
@@ -89,21 +89,21 @@ test('the dot of one write with the value of another', () => {
   expect(violations(deletion)).toEqual([expect.stringContaining('it is a deletion')]);
 });
 
-test('a touch carries the value of another write', () => {
+test('allows a touch to carry the value of another write', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1').touch(6, 9, 'a2');
   expect(
     violations(history.read(10, 11, 'a2', [{ dot: 'a2', clock: 'a1', value: 'v1', expiresAt: 99 }])),
   ).toEqual([]);
 });
 
-test('a clock that covers its own dot, an epoch of nothing', () => {
+test('reports a clock that covers its own dot, and an invalid epoch', () => {
   expect(violations(new HandMadeHistory().read(1, 2, 'a1', [{ ...v1, clock: 'a1' }]))).toEqual([
     expect.stringContaining('its clock covers its own dot'),
   ]);
   expect(violations(new HandMadeHistory().read(1, 2, 'a1', [{ dot: 'a.0.1', value: 'v1' }]))).toHaveLength(1);
 });
 
-test('a number that went with the power before anybody saw it may be given again', () => {
+test('allows reusing an unseen dot that was lost in a power failure', () => {
   const history = (lossMs: number): HandMadeHistory =>
     new HandMadeHistory()
       .witness(v1, 1)

@@ -1,17 +1,16 @@
 /**
- * Promise 6 (docs/concepts/consistency.md): a dot always identifies the same value (docs/internals/causality.md, "Dots, actors and epochs").
+ * Guarantee 6 (docs/concepts/consistency.md): a dot always identifies the same value (docs/internals/causality.md, "Dots, actors
+ * and epochs").
  *
- * Whoever shows a version under a dot shows the same one: value, clock, written-at and deadline, on every disk, in every
- * answer and at rest. The dot that a finished write was answered with belongs to that logical write alone, and is shown with
- * its value. Replicas, epochs and counters start at 1 where they count, and no version's clock covers its own dot
- * (ADR 3).
+ * A dot has the same value, clock, timestamp and expiry time on every disk and in every response. The dot returned for a write
+ * belongs to that logical write alone and carries its value. Epochs and counters start at 1, and no version's clock covers its own
+ * dot (ADR 3).
  *
- * Nothing that was shown to anybody excuses a violation. But a version that only an observer saw, on a disk that lost power
- * before it was fsynced, never left its process: its number may be given again. So of several witnessed versions under
- * one dot those do not count that no other node stored, and whose node lost what was not fsynced before the last of them. If
- * somebody was shown such a version, that is looked at by itself.
+ * There is one exception. A version that was lost in a power failure before it was fsynced or sent anywhere may have its dot
+ * reused. So if the observer saw several versions with one dot, it ignores those that no other node stored and whose node lost
+ * unsynced data before the last of them. A version that a client saw is always checked.
  *
- * Not checked: that counters have no gaps. An epoch that opens on receipt begins with a counter of 1 that no version carries.
+ * Not checked: gaps in counters. An epoch opened on receiving a record starts at counter 1, which no version carries.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -49,12 +48,12 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
     const other = writers.get(dot);
     if (other === undefined) writers.set(dot, write);
     else if (other.write !== write.write) {
-      const message = `${attemptText(other)} and ${attemptText(write)} were both answered with the dot ${dot}`;
+      const message = `${attemptText(other)} and ${attemptText(write)} both returned the dot ${dot}`;
       violations.push(violationOf(name, key, [other, write], write.returnedMs, message));
     }
   }
 
-  // What a version had seen of epochs that were closed since is left out of its clock.
+  // A version's clock omits epochs that have since been compacted.
   const closed = closedAnywhere(key);
   const open = (clock: ClockEntries): ClockEntries =>
     closed.length === 0 ? clock : clock.filter((entry) => !clockCovers(closed, entry.join('/') as DotName));
@@ -73,7 +72,7 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
       first === undefined
         ? (structureProblem(version) ?? writerProblem(version, writers.get(dot)))
         : differenceOf(first, version, fingerprint, open);
-    // Only an observer sees a fingerprint, and only a reader before the deadline sees the value: keep what tells most.
+    // Keep the most informative sighting. Only the observer sees fingerprints, and readers see a value only until it expires.
     if (first === undefined || (first.version.value === undefined && version.value !== undefined)) {
       if (first !== undefined && !bad.has(dot)) {
         const late = writerProblem(version, writers.get(dot));
@@ -112,12 +111,12 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
       look(version, () => `${attemptText(read)} shows one version`, read.returnedMs, read);
   }
   for (const { node, versions } of key.replicas) {
-    for (const version of versions) look(version, () => `${node} holds one version at rest`, run.endedMs);
+    for (const version of versions) look(version, () => `${node} holds one version at the end`, run.endedMs);
   }
   return violations;
 }
 
-/** Without the versions that went with the power before anybody but the observer saw them. */
+/** Filters out versions that only the observer saw before a power failure destroyed them. */
 function witnessesThatCount(
   { witnessed }: KeyHistory,
   { memoryLosses }: RunHistory,
@@ -139,10 +138,10 @@ function witnessesThatCount(
 function structureProblem({ dot, clock }: SeenVersion): string | undefined {
   const parts = partsOf(dot);
   const { replica, epoch, counter } = parts;
-  if (!(Number.isSafeInteger(replica) && isCount(epoch) && isCount(counter))) return 'it is no dot';
+  if (!(Number.isSafeInteger(replica) && isCount(epoch) && isCount(counter))) return 'the dot is invalid';
   if (coversParts(clock, parts)) return 'its clock covers its own dot';
   if (!clock.every((entry) => isCount(entry[1]) && isCount(entry[2])))
-    return 'its clock has an entry that counts nothing';
+    return 'its clock has an invalid entry';
   return undefined;
 }
 
@@ -174,8 +173,8 @@ function differenceOf(
     return `fingerprints ${first.fingerprint} and ${fingerprint} under one dot`;
   }
   if (version.expiresAtMicros !== expiresAtMicros)
-    return `deadlines ${version.expiresAtMicros} and ${expiresAtMicros} under one dot`;
-  // With a deadline, a value may be gone for one reader and not for the other.
+    return `expiry times ${version.expiresAtMicros} and ${expiresAtMicros} under one dot`;
+  // A value with a TTL may have expired for only one of the readers.
   const comparable = expiresAtMicros === undefined || (version.value !== undefined && value !== undefined);
   if (comparable && version.value !== value)
     return `values "${version.value ?? 'deletion'}" and "${value ?? 'deletion'}" under one dot`;
@@ -185,7 +184,7 @@ function differenceOf(
   return undefined;
 }
 
-/** Clocks are canonical: equal ones are equal entry by entry. */
+/** Clocks are canonical, so they can be compared entry by entry. */
 function sameClock(a: ClockEntries, b: ClockEntries): boolean {
   if (a.length !== b.length) return false;
   for (let i = 0; i < a.length; i++) {

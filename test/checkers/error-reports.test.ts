@@ -25,7 +25,7 @@ function failed(code: number, reason?: number): ReadOutcomeSeen {
   return { kind: 'failed', code, reason, message: '' };
 }
 
-test('what the table knows', () => {
+test('accepts the documented errors', () => {
   for (const [code, reason] of [
     [14, 1],
     [14, 23],
@@ -59,7 +59,7 @@ test('what the table knows', () => {
   }
 });
 
-test('UNAVAILABLE is never said of what may have happened', () => {
+test('reports UNAVAILABLE with an unknown outcome', () => {
   expect(write(unknown(14, 1))).toEqual([
     'put 1 of "v1" by writer through n1 (QUORUM, 0 ms - 5 ms): failed with code 14 for reason 1 with the outcome unknown, which docs/reference/errors.md does not allow',
   ]);
@@ -67,32 +67,32 @@ test('UNAVAILABLE is never said of what may have happened', () => {
   expect(write(unknown(3, 21))).toHaveLength(1);
 });
 
-test('a disk that failed in the middle is not "not applied"', () => {
+test('reports a disk failure during a write that claims "not applied"', () => {
   expect(write(notApplied(10, 24))).toHaveLength(1);
   expect(write(notApplied(10, 25))).toHaveLength(1);
 });
 
-test('pairs that nobody documented, and reasons left out', () => {
+test('reports undocumented and missing reasons', () => {
   expect(write(notApplied(14, 2))).toEqual([
-    expect.stringContaining('which docs/reference/errors.md does not know'),
+    expect.stringContaining('which docs/reference/errors.md does not list'),
   ]);
   expect(write(notApplied(9, 0))).toHaveLength(1);
   expect(read(failed(14, 99))).toHaveLength(1);
-  expect(read(failed(10, 25))).toEqual([expect.stringContaining('of a read')]);
+  expect(read(failed(10, 25))).toEqual([expect.stringContaining('on a read')]);
 });
 
-test('safe to retry if and only if there is a request id', () => {
+test('a retry is safe if and only if the write has a request ID', () => {
   expect(write(unknown(4, 2, true))).toEqual([
-    expect.stringContaining('no request id, but it is said to be safe'),
+    expect.stringContaining('no request ID, but it is marked safe'),
   ]);
   expect(write(unknown(4, 2, true), { requestId: 'aa' })).toEqual([]);
   expect(write(unknown(4, 2, false), { requestId: 'aa' })).toEqual([
-    expect.stringContaining('not to be safe'),
+    expect.stringContaining('marked unsafe'),
   ]);
   expect(write(unknown(14, undefined, false), { requestId: 'aa' })).toEqual([]);
 });
 
-test('without a detail only what libraries say by themselves', () => {
+test('allows a missing detail only for codes that client libraries produce', () => {
   for (const code of [1, 2, 4, 8, 13, 14]) expect(write(unknown(code))).toEqual([]);
   for (const code of [3, 5, 9, 10])
     expect(write(unknown(code))).toEqual([expect.stringContaining('no detail')]);
@@ -100,12 +100,12 @@ test('without a detail only what libraries say by themselves', () => {
   expect(read(failed(9))).toHaveLength(1);
 });
 
-test('INTERNAL with a detail is a defect', () => {
-  expect(write(unknown(13, 0))).toEqual([expect.stringContaining('a defect of the server')]);
+test('reports INTERNAL with a detail', () => {
+  expect(write(unknown(13, 0))).toEqual([expect.stringContaining('internal server error')]);
   expect(read(failed(13, 0))).toHaveLength(1);
 });
 
-test('of a write that a gRPC library may have sent before, any reason may be ABORTED and unknown', () => {
+test('allows ABORTED with any reason after a transparent retry', () => {
   expect(write(unknown(10, 23, true), { requestId: 'aa' })).toEqual([]);
   expect(write(unknown(10, 20, false), { causality: 'reject' })).toEqual([]);
   expect(write(unknown(10, 13, true))).toEqual([expect.stringContaining('safe to retry')]);
@@ -114,7 +114,7 @@ test('of a write that a gRPC library may have sent before, any reason may be ABO
   expect(read(failed(10, 23))).toHaveLength(1);
 });
 
-test('a reason fits what was asked', () => {
+test('the reason must match the request', () => {
   expect(write(notApplied(9, 20))).toEqual([expect.stringContaining('KEY_EXISTS')]);
   expect(write(notApplied(9, 20), { causality: 'reject' })).toEqual([]);
   expect(write(notApplied(9, 6))).toEqual([expect.stringContaining('CONFLICT')]);
@@ -128,13 +128,13 @@ test('a reason fits what was asked', () => {
   expect(write(unknown(10, 25, true), { requestId: 'aa' })).toEqual([
     expect.stringContaining('RETRY_UNSAFE'),
   ]);
-  expect(read(failed(14, 4))).toEqual([expect.stringContaining('asked for no context')]);
+  expect(read(failed(14, 4))).toEqual([expect.stringContaining('has no min_context')]);
   expect(read(failed(14, 4), true)).toEqual([]);
   const lastWins = new HandMadeHistory({ conflictPolicy: 'last-write-wins' });
   expect(violations(lastWins.put('v', 0, 1, undefined, { outcome: notApplied(9, 7) }))).toHaveLength(1);
 });
 
-test('a success is what its level and durability need', () => {
+test('a successful write must meet its level and durability', () => {
   const context = seen('a1');
   expect(write(done('a1', context, { acked: 1, synced: 1 }))).toEqual([
     expect.stringContaining('its level needs 2'),
@@ -150,7 +150,7 @@ test('a success is what its level and durability need', () => {
   expect(write(done('a1', context, { acked: 0, synced: 0 }), { level: 'any' })).toHaveLength(1);
 });
 
-test('a read answers after as many as its level needs', () => {
+test('a successful read must meet its level', () => {
   const response = { versions: [], context: seen(''), agreed: 1, repaired: false, coordinator: 'n1' };
   expect(read({ kind: 'done', ...response, answered: 2 })).toEqual([]);
   expect(read({ kind: 'done', ...response, answered: 1 })).toEqual([

@@ -1,20 +1,19 @@
 /**
- * Reports are truthful (docs/reference/errors.md; semantics, "What an error means"; the ErrorDetail of kindred/v1/types.proto).
+ * Checks responses against docs/reference/errors.md and ErrorDetail in kindred/v1/types.proto.
  *
- * A failure has one of the pairs (code, reason) of the table, with the outcome that the table says (or, for a write that a gRPC
- * library may have sent before, ABORTED and unknown with the reason of its last attempt): UNAVAILABLE, INVALID_ARGUMENT,
- * FAILED_PRECONDITION and RESOURCE_EXHAUSTED only where nothing was applied; DEADLINE_EXCEEDED and ABORTED for what is
- * unknown, and for the few cases of the table that certainly did nothing. A reason fits what was asked: KEY_EXISTS
- * only where the write asked to be refused, RETRY_UNSAFE only without a request id. An outcome that is unknown is safe to retry
- * if, and only if, the write has a request id. Codes that no client library makes up come with a detail. INTERNAL with a
- * detail is a defect of the server, and a violation whatever happened.
+ * A failure must have a documented code, reason and outcome. If a gRPC library may have retried the write, it may instead be
+ * ABORTED with an unknown outcome and the reason of its last attempt. UNAVAILABLE, INVALID_ARGUMENT, FAILED_PRECONDITION and
+ * RESOURCE_EXHAUSTED mean that nothing was applied. DEADLINE_EXCEEDED and ABORTED mean an unknown outcome, except in a few
+ * documented cases. The reason must match the request: for example, RETRY_UNSAFE requires a write without a request ID. An unknown
+ * outcome is safe to retry if and only if the write has a request ID. Codes that only the server produces must have a detail.
+ * INTERNAL with a detail is always a violation.
  *
- * A success is held to its report: as many replicas acknowledged as the level needs, as many of them fsynced as the durability
- * needs, hints only at ANY and with sloppy hand-off, where each counts as the replica that it is for; and as many answered a read as its level needs.
+ * A success must report the responses that its level requires and the fsyncs that its durability requires. Hints count only at ANY
+ * or with sloppy handoff, where each counts for its target replica.
  *
- * Not checked: that a write reported as not applied was not (`not-applied-never-read`); failures without a detail whose
- * code a broken connection or the client's own deadline may have; the counts of replicas in failures, which clients do not
- * record; the report of a touch that was replayed, which tells of one replica only.
+ * Not checked: whether a write reported as not applied really wasn't (`not-applied-never-read`), failures without a detail that a
+ * broken connection or the client's deadline could cause, replica counts in failures, and the report of a replayed touch, which
+ * covers only one replica.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -24,7 +23,7 @@ import type { DoneRead, DoneWrite } from './known-versions.ts';
 
 const name = 'error-reports';
 
-/** gRPC status codes, whose numbers are fixed. */
+/** gRPC status codes. */
 const code = {
   invalidArgument: 3,
   deadlineExceeded: 4,
@@ -36,7 +35,7 @@ const code = {
   unavailable: 14,
 } as const;
 
-/** ErrorReason of kindred/v1/types.proto, whose numbers are fixed. */
+/** ErrorReason values from kindred/v1/types.proto. */
 const reason = {
   notEnoughReplicas: 1,
   quorumTimeout: 2,
@@ -70,7 +69,7 @@ function row(of: number, why: number, ...outcomes: readonly Outcome[]): Row {
   return { code: of, reason: why, outcomes };
 }
 
-/** The table of docs/reference/errors.md. */
+/** The table in docs/reference/errors.md. */
 const table: readonly Row[] = [
   row(code.invalidArgument, reason.invalidRequest, 'not-applied', 'read'),
   row(code.invalidArgument, reason.contextInvalid, 'not-applied', 'read'),
@@ -95,7 +94,7 @@ const table: readonly Row[] = [
   row(code.aborted, reason.retryUnsafe, 'unknown'),
 ];
 
-/** What stopped the last attempt of a write that a gRPC library sent again by itself. */
+/** The reasons allowed for the last attempt of a write that a gRPC library retried transparently. */
 const repeated: ReadonlyMap<number, Row> = new Map(
   table
     .filter((one) => one.outcomes.includes('not-applied'))
@@ -104,7 +103,7 @@ const repeated: ReadonlyMap<number, Row> = new Map(
 
 const rows: ReadonlyMap<number, Row> = new Map(table.map((one) => [one.code * 100 + one.reason, one]));
 
-/** Codes that come from Kindred alone: neither gRPC libraries nor broken connections make them. */
+/** Codes that only the server produces, never a gRPC library or a broken connection. */
 const neverTheLibrary: ReadonlySet<number> = new Set([
   code.invalidArgument,
   code.notFound,
@@ -133,10 +132,10 @@ function writeProblem(key: KeyHistory, attempt: WriteAttempt): string | undefine
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'not-applied');
     case 'unknown':
       if (outcome.safeToRetry && requestId === undefined) {
-        return 'its outcome is unknown and it has no request id, but it is said to be safe to retry';
+        return 'its outcome is unknown and it has no request ID, but it is marked safe to retry';
       }
       if (!outcome.safeToRetry && requestId !== undefined && outcome.reason !== undefined) {
-        return 'it has a request id, but is said not to be safe to retry';
+        return 'it has a request ID, but is marked unsafe to retry';
       }
       return failureProblem(key, attempt, outcome.code, outcome.reason, 'unknown');
   }
@@ -158,34 +157,34 @@ function failureProblem(
 ): string | undefined {
   if (why === undefined) {
     return neverTheLibrary.has(failed)
-      ? `failed with code ${failed} and no detail, which only the server says`
+      ? `failed with code ${failed} and no detail, although only the server returns that code`
       : undefined;
   }
-  if (failed === code.internal) return `a defect of the server: code ${failed}, reason ${why}`;
+  if (failed === code.internal) return `internal server error: code ${failed}, reason ${why}`;
   const known = rows.get(failed * 100 + why) ?? (failed === code.aborted ? repeated.get(why) : undefined);
   if (known === undefined)
-    return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not know`;
+    return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not list`;
   if (!known.outcomes.includes(outcome)) {
-    const said = outcome === 'read' ? 'of a read' : `with the outcome ${outcome}`;
+    const said = outcome === 'read' ? 'on a read' : `with the outcome ${outcome}`;
     return `failed with code ${failed} for reason ${why} ${said}, which docs/reference/errors.md does not allow`;
   }
   return misfit(key, attempt, why);
 }
 
-/** A reason that cannot be true of what was asked. */
+/** Describes why the reason can't apply to this request, if it can't. */
 function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefined {
   if (attempt.kind === 'read') {
     const unasked = why === reason.contextNotReached && attempt.minContext === undefined;
-    return unasked ? 'CONTEXT_NOT_REACHED, but it asked for no context' : undefined;
+    return unasked ? 'CONTEXT_NOT_REACHED, but the read has no min_context' : undefined;
   }
   const { causality, context, action, requestId } = attempt;
   const isTouch = action === 'touch';
   const mustSeeAll = action === 'delete' && key.mayBeCounter === true;
   switch (why) {
     case reason.keyExists:
-      return causality === 'reject' ? undefined : 'KEY_EXISTS, but it did not ask to be refused then';
+      return causality === 'reject' ? undefined : 'KEY_EXISTS, but the write allows an existing key';
     case reason.conflict:
-      return isTouch ? undefined : 'CONFLICT, but only a touch asks for one version';
+      return isTouch ? undefined : 'CONFLICT, but only a touch requires a single version';
     case reason.contextNotReached:
       return isTouch || mustSeeAll || context !== undefined
         ? undefined
@@ -193,11 +192,11 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
     case reason.contextInvalid:
       return isTouch || context !== undefined ? undefined : 'CONTEXT_INVALID, but it has no context';
     case reason.requestIdReused:
-      return requestId !== undefined ? undefined : 'REQUEST_ID_REUSED, but it has none';
+      return requestId !== undefined ? undefined : 'REQUEST_ID_REUSED, but it has no request ID';
     case reason.retryUnsafe:
-      return requestId === undefined ? undefined : 'RETRY_UNSAFE, but it has a request id';
+      return requestId === undefined ? undefined : 'RETRY_UNSAFE, but it has a request ID';
     case reason.tooManySiblings:
-      return key.conflictPolicy === 'siblings' ? undefined : 'TOO_MANY_SIBLINGS where the last write wins';
+      return key.conflictPolicy === 'siblings' ? undefined : 'TOO_MANY_SIBLINGS in a last-write-wins bucket';
     default:
       return undefined;
   }
@@ -212,18 +211,18 @@ function writeReportProblem(
   const replicas = key.replicasLeast ?? key.homes.length;
   const owners = ownersMax(key);
   if (acked > owners || synced > acked)
-    return `reported ${acked} acknowledgements, ${synced} of them fsynced, of ${owners} replicas`;
+    return `reported ${acked} acknowledgments (${synced} fsynced) from ${owners} replicas`;
   if (hinted > 0 && level !== 'any' && sloppy !== true)
     return `reported ${hinted} hints, which do not count at ${level}`;
   if (level === 'any' && hinted > 0) return undefined;
   if (acked + hinted > owners)
-    return `reported ${acked} acknowledgements and ${hinted} hints, each for another of ${owners} replicas`;
+    return `reported ${acked} acknowledgments and ${hinted} hints, but there are only ${owners} replicas`;
   const needed = responsesOf(level, replicas);
   if (acked + hinted < needed)
-    return `done with ${acked} acknowledgements and ${hinted} hints, and its level needs ${needed}`;
+    return `succeeded with ${acked} acknowledgments and ${hinted} hints, but its level needs ${needed}`;
   const mustSync = durability === 'sync-quorum' ? needed : durability === 'sync-one' ? 1 : 0;
   return synced + hinted < mustSync
-    ? `done with ${synced} fsynced replicas and ${hinted} hints, and ${durability} needs ${mustSync}`
+    ? `succeeded with ${synced} fsynced replicas and ${hinted} hints, but ${durability} needs ${mustSync}`
     : undefined;
 }
 
@@ -232,14 +231,14 @@ function readReportProblem(key: KeyHistory, { outcome, level }: DoneRead): strin
   const replicas = key.replicasLeast ?? key.homes.length;
   const owners = ownersMax(key);
   if (responded > owners || agreed > responded)
-    return `reported ${responded} answers, ${agreed} of them agreeing, of ${owners} replicas`;
+    return `reported ${responded} responses (${agreed} matching) from ${owners} replicas`;
   const needed = responsesOf(level, replicas);
   return responded < needed
-    ? `answered after ${responded} replicas, and its level needs ${needed}`
+    ? `succeeded with ${responded} responses, but its level needs ${needed}`
     : undefined;
 }
 
-/** While owners change, the present and the next ones are asked. */
+/** During a membership change, requests go to both the old and the new replicas. */
 function ownersMax({ homes: replicas, formerReplicas = [] }: KeyHistory): number {
   return replicas.length + formerReplicas.length;
 }

@@ -15,20 +15,22 @@ const siblings: VersionedRecord = { clock: [red.dot, blue.dot], versions: [red, 
 const resolved: VersionedRecord = { clock: [green.dot, blue.dot], versions: [green] };
 const onlyRed: VersionedRecord = { clock: [red.dot], versions: [red] };
 
-test('an export has what replicas hold', () => {
+test('an export must match the replicas', () => {
   expect(exportDifference(siblings, structuredClone(siblings))).toBeUndefined();
   expect(exportDifference(siblings, undefined)).toBe('the export lacks the key');
   expect(exportDifference(siblings, onlyRed)).toContain('has a value of 1/1/1, and replicas hold');
   expect(exportDifference(resolved, siblings)).toBeDefined();
 });
 
-test('what was merged is there, unless something has superseded it that was sent', () => {
+test('an imported version must exist unless another imported version superseded it', () => {
   expect(importDifference(siblings, { all: siblings, merged: siblings })).toBeUndefined();
   expect(importDifference(resolved, { all: resolved, merged: siblings })).toBeUndefined();
-  expect(importDifference(undefined, { all: siblings, merged: siblings })).toContain('is gone');
-  expect(importDifference(onlyRed, { all: siblings, merged: siblings })).toContain('has forgotten writes');
+  expect(importDifference(undefined, { all: siblings, merged: siblings })).toContain('is missing');
+  expect(importDifference(onlyRed, { all: siblings, merged: siblings })).toContain(
+    'has lost imported writes',
+  );
   const withoutRed = { clock: siblings.clock, versions: [blue] };
-  expect(importDifference(withoutRed, { all: siblings, merged: siblings })).toContain('1/1/1 is gone');
+  expect(importDifference(withoutRed, { all: siblings, merged: siblings })).toContain('1/1/1 is missing');
   const back = { clock: resolved.clock, versions: [red, green] };
-  expect(importDifference(back, { all: resolved, merged: resolved })).toContain('1/1/1 is there');
+  expect(importDifference(back, { all: resolved, merged: resolved })).toContain('1/1/1 is present');
 });

@@ -1,6 +1,6 @@
 /**
- * Histories written by hand, for the tests of checkers. Replicas are letters: `a1` is the first dot of replica a in epoch 1,
- * `a.2.1` the first in epoch 2, and `a.2.*` says that epochs up to 2 are closed; a clock is several of them, `a2 b1`.
+ * Builds histories for checker tests. Replicas are letters: `a1` is replica a's first dot in epoch 1, `a.2.1` is its first dot in
+ * epoch 2, and `a.2.*` means that epochs up to 2 are compacted. A clock is a list of dots, such as `a2 b1`.
  */
 
 import {
@@ -18,17 +18,17 @@ import {
   type WriteAttempt,
 } from './history.ts';
 
-/** `a1` in the form of a history. */
+/** Parses a dot such as `a1`. */
 export function dot(text: string): DotName {
   return entriesOf(text)[0]?.join('/') ?? '';
 }
 
-/** `a2 b1` in the form of a history. */
+/** Parses a clock such as `a2 b1`. */
 export function clock(text: string): ClockEntries {
   return entriesOf(text);
 }
 
-/** A context: a clock, and single dots. */
+/** Builds a context from a clock and individual dots. */
 export function seen(clockText: string, dotsText = ''): SeenContext {
   return { clock: clock(clockText), dots: entriesOf(dotsText).map((entry) => entry.join('/')) };
 }
@@ -69,7 +69,7 @@ type Settings = Partial<Pick<KeyHistory, 'homes' | 'conflictPolicy' | 'bucket' |
 type WriteSettings = Partial<Omit<WriteAttempt, 'kind' | 'id'>>;
 type ReadSettings = Partial<Omit<ReadAttempt, 'kind' | 'id'>>;
 
-/** One key's history under construction. Each attempt gets the next id; writes are QUORUM with SYNC_QUORUM unless told. */
+/** A builder for one key's history. Attempts get consecutive IDs, and writes default to QUORUM with SYNC_QUORUM. */
 export class HandMadeHistory {
   readonly #settings: Settings;
   readonly #attempts: (WriteAttempt | ReadAttempt)[] = [];
@@ -82,7 +82,7 @@ export class HandMadeHistory {
     this.#settings = settings;
   }
 
-  /** A put from `from` to `to`. Done where a dot is given, else of unknown outcome, unless `settings` say otherwise. */
+  /** Adds a put. By default it succeeds if a dot is given, and has an unknown outcome otherwise. */
   put(value: string, from: number, to: number, dotText?: string, settings: WriteSettings = {}): this {
     return this.#write({ action: 'put', value, ...settings }, from, to, dotText);
   }
@@ -95,7 +95,7 @@ export class HandMadeHistory {
     return this.#write({ action: 'touch', value: undefined, ...settings }, from, to, dotText);
   }
 
-  /** A read that was answered with these versions, and a context that covers `contextText`. */
+  /** Adds a read that returned these versions and a context that covers `contextText`. */
   read(
     from: number,
     to: number,
@@ -129,7 +129,7 @@ export class HandMadeHistory {
     return this;
   }
 
-  /** A version that the observer saw on a disk. */
+  /** Adds a version that the observer saw on a disk. */
   witness(text: VersionText, atMs: number, more: Partial<WitnessedVersion> = {}): this {
     this.#omniscient = true;
     this.#witnessed.push({
@@ -145,7 +145,7 @@ export class HandMadeHistory {
     return this;
   }
 
-  /** What every home holds at rest; or one, where it is named. */
+  /** Sets the final state of `node`, or of all replicas if `node` is omitted. */
   rest(clockText: string, versions: readonly VersionText[], node?: string): this {
     const state = {
       record: JSON.stringify([clockText, versions]),
@@ -191,7 +191,7 @@ export class HandMadeHistory {
     };
   }
 
-  /** A run of this key and `others`. */
+  /** Builds a run from this key and `others`. */
   run(others: readonly KeyHistory[] = [], more: Partial<RunHistory> = {}): RunHistory {
     return {
       keys: [this.history(), ...others],
@@ -252,7 +252,7 @@ export class HandMadeHistory {
   }
 }
 
-/** An answer to a write that differs from the usual one. */
+/** Builds a successful write outcome with custom fields. */
 export function done(
   dotText: string | undefined,
   context: SeenContext,
@@ -271,12 +271,12 @@ export function done(
   };
 }
 
-/** A failure that says that nothing happened: too few replicas up, unless told otherwise. */
+/** Builds a not-applied outcome. The default reason is too few replicas. */
 export function notApplied(code = 14, reason = 1): WriteAttempt['outcome'] {
   return { kind: 'not-applied', code, reason, message: '' };
 }
 
-/** The context after a write, as ADR 3 has it. */
+/** Returns the context after a write, as defined in ADR 3. */
 export function after(context: SeenContext, written: DotName): SeenContext {
   const [replica, epoch, counter] = written.split('/').map(Number) as [number, number, number];
   const before = context.clock.find((entry) => entry[0] === replica && entry[1] === epoch)?.[2] ?? 0;

@@ -1,76 +1,74 @@
 /**
- * What happened, as clients and an omniscient observer saw it: the input of every checker. The simulator and the chaos runs
- * on real processes write the same history.
+ * The input of every checker: a run as seen by the clients and the disk observer. The simulator and the chaos runs share this
+ * format.
  *
- * Times are milliseconds of one clock that all clients share (virtual under the simulator). Values are texts that no two
- * writes share, so that a value names the write that it came from.
+ * Times are in milliseconds on a clock that all clients share. Every write has a unique value, so a value identifies its write.
  */
 
-/** A dot in a form that can be a map's key: `replica/epoch/counter`. */
+/** A dot as a string: `replica/epoch/counter`. */
 export type DotName = string;
 
-/** One entry a (replica, epoch): all counters up to the third number were seen. */
+/** One entry per replica and epoch, covering all writes up to the counter. */
 export type ClockEntries = readonly (readonly [replica: number, epoch: number, counter: number])[];
 
-/** A context token, opened: what its bearer had seen. `undefined` where a client had none. */
+/** A decoded context token. */
 export interface SeenContext {
   readonly clock: ClockEntries;
-  /** Single dots beyond the clock. */
+  /** Individual dots that the clock doesn't cover. */
   readonly dots: readonly DotName[];
 }
 
 export type HistoryLevel = 'any' | 'one' | 'two' | 'three' | 'quorum' | 'all';
 
-/** One attempt at a write: one message to one node. Retries of one logical write share `write`. */
+/** One write request sent to one node. */
 export interface WriteAttempt {
   readonly kind: 'write';
-  /** Position in the history, in the order in which attempts began; unique. */
+  /** A unique ID, assigned in the order in which attempts started. */
   readonly id: number;
-  /** Logical write: the same for each attempt with one request id; else its own. */
+  /** The logical write. Attempts with the same request ID share it. */
   readonly write: number;
   readonly client: string;
   readonly node: string;
   readonly bucket: string;
   readonly key: string;
   readonly action: 'put' | 'delete' | 'touch';
-  /** Unique text of the put. `undefined`: a deletion, or a touch, which keeps the value that it finds. */
+  /** The put's unique value. `undefined` for a delete or a touch. */
   readonly value: string | undefined;
   readonly causality: 'context' | 'overwrite' | 'add-sibling' | 'reject';
-  /** With `context`: what the context covers. */
+  /** Set if the causality mode is `context`. */
   readonly context: SeenContext | undefined;
   readonly level: HistoryLevel;
-  /** Nodes that stand in for replicas that are away may count. Absent: they may not. */
+  /** True if fallback nodes may count toward the level. */
   readonly sloppy?: boolean | undefined;
   readonly durability: 'buffered' | 'sync-one' | 'sync-quorum';
-  /** Hexadecimal, where the write has one. */
+  /** In hexadecimal. */
   readonly requestId: string | undefined;
-  /** Lifetime asked for, in milliseconds. */
   readonly ttlMs: number | undefined;
   readonly invokedMs: number;
-  /** Infinity: the client never heard. */
+  /** Infinity if the client never got a response. */
   returnedMs: number;
   outcome: WriteOutcomeSeen;
 }
 
-/** How an attempt ended, as the client could tell. */
+/** The outcome of an attempt, as seen by the client. */
 export type WriteOutcomeSeen =
   | {
       readonly kind: 'done';
-      /** The version made; absent where a touch found nothing. */
+      /** The new version. Absent if a touch found no value. */
       readonly dot: DotName | undefined;
       readonly context: SeenContext;
       readonly acked: number;
       readonly synced: number;
       readonly hinted: number;
-      /** The request id was known: nothing new was made. */
+      /** True if the server recognized the request ID and created no new version. */
       readonly replayed: boolean;
       readonly coordinator: string;
-      /** Number of the cluster map by which the key was placed; absent: not told. */
+      /** The version of the cluster map that placed the key, if reported. */
       readonly mapNumber?: number | undefined;
     }
-  /** The server said that it certainly did not happen. */
+  /** The server reported that the write was definitely not applied. */
   | { readonly kind: 'not-applied'; readonly code: number; readonly reason: number; readonly message: string }
-  /** The server said so, or the client never heard. */
+  /** The server reported an unknown outcome, or the client got no response. */
   | {
       readonly kind: 'unknown';
       readonly code: number;
@@ -87,9 +85,9 @@ export interface ReadAttempt {
   readonly bucket: string;
   readonly key: string;
   readonly level: HistoryLevel;
-  /** What the answer had to include. */
+  /** The state that the response had to include. */
   readonly minContext: SeenContext | undefined;
-  /** Made after the faults had ended, to see what is left. */
+  /** True for the verification reads after the faults end. */
   readonly final: boolean;
   readonly invokedMs: number;
   returnedMs: number;
@@ -113,12 +111,12 @@ export type ReadOutcomeSeen =
       readonly message: string;
     };
 
-/** One sibling of an answer, or of a stored record. */
+/** One sibling in a response or a stored record. */
 export interface SeenVersion {
   readonly dot: DotName;
-  /** What its writer had seen, without its own dot. */
+  /** What the writer had seen, excluding this version's own dot. */
   readonly clock: ClockEntries;
-  /** `undefined`: a deletion, or expired. */
+  /** `undefined` for a deletion or an expired value. */
   readonly value: string | undefined;
   readonly writtenAtMicros: number;
   readonly expiresAtMicros: number | undefined;
@@ -126,131 +124,129 @@ export interface SeenVersion {
 
 export type Attempt = WriteAttempt | ReadAttempt;
 
-/** A replica that came back with less than it had acknowledged, which no protocol can hide: its disk was lost. */
+/** A loss of acknowledged data on one replica. */
 export interface MemoryLoss {
   readonly node: string;
   readonly atMs: number;
   /**
-   * `everything`: wiped, or replaced. `recent`: an old copy of the disk was restored. `records`: some records rotted, and say
-   * so. `unsynced`: the machine lost power, and what was not fsynced is gone.
+   * `everything`: the disk was wiped or replaced. `recent`: an old copy of the disk was restored. `records`: some records became
+   * detectably corrupt. `unsynced`: a power failure destroyed data that was not fsynced.
    */
   readonly lost: 'everything' | 'recent' | 'records' | 'unsynced';
-  /** As `bucket/key`: only these were lost. Absent: any. */
+  /** The affected keys, as `bucket/key`. If absent, any key may be affected. */
   readonly keys?: ReadonlySet<string> | undefined;
 }
 
-/** What one replica holds for a key when all has come to rest. */
+/** One replica's state for a key at the end of the run. */
 export interface ReplicaState {
   readonly node: string;
-  /** The stored record in hexadecimal; `undefined`: nothing; `damaged`: its checksum fails. */
+  /** The stored record in hexadecimal, `undefined` if there is none, or `damaged` if its checksum fails. */
   readonly record: string | undefined | 'damaged';
-  /** The record opened; empty where there is none. */
+  /** The record's versions. Empty if there is no record. */
   readonly versions: readonly SeenVersion[];
   readonly clock: ClockEntries;
-  /** A value that merges by itself, in the form of one more version. No checker of versions looks at it. */
+  /** The CRDT value, represented as an extra version. Checkers of versions ignore it. */
   readonly merged?: SeenVersion | undefined;
-  /** True for a tombstone so old that replicas leave it out when they compare what they hold: it is as good as nothing. */
+  /** True for a tombstone so old that anti-entropy treats it as absent. */
   readonly isAged?: boolean | undefined;
 }
 
 /**
- * A record of which every version is a deletion or has a deadline, as some replica stored it. Once it is dead for longer than the
- * grace, replicas may drop it (docs/internals/anti-entropy.md), and with it all knowledge of what it had superseded.
+ * A stored record in which every version is a deletion or has a TTL. Once it has been dead for the grace period, replicas may
+ * collect it (docs/internals/anti-entropy.md) and forget what it superseded.
  */
 export interface MortalRecord {
   readonly dots: readonly DotName[];
   readonly clock: ClockEntries;
-  /** From then on, by the most hasty of all clocks, it may be gone. */
+  /** The earliest time at which the record may be collected, according to the fastest clock. */
   readonly mayGoMs: number;
 }
 
-/** A version that was seen on some replica's disk at any time: more than clients see. Only the simulator has an observer. */
+/** A version that the simulator's observer saw on a disk at any time, even if no client saw it. */
 export interface WitnessedVersion extends SeenVersion {
   readonly bucket: string;
   readonly key: string;
-  /** Where and when it was first stored. */
+  /** The node that stored it first. */
   readonly node: string;
   readonly atMs: number;
-  /** Another node that stored it since. */
+  /** Another node that stored it later. */
   readonly alsoStoredBy?: string | undefined;
-  /** What the node that made it held of closed epochs until then, and no more with it. Absent: that node has not stored it. */
+  /**
+   * The versions in compacted epochs that this version replaced on its coordinating replica. Absent if that replica never stored
+   * it.
+   */
   readonly replaced?: readonly DotName[] | undefined;
   readonly requestId: string | undefined;
-  /**
-   * What it says, deletions apart: CRC-32 of value and deadline, to tell two versions under one dot apart.
-   */
+  /** A CRC-32 of the value and expiry time, which distinguishes two versions with the same dot. */
   readonly fingerprint: number;
 }
 
-/** One key, the unit of checking: no promise spans keys. */
+/** The history of one key. Keys are checked independently, because no guarantee spans keys. */
 export interface KeyHistory {
   readonly bucket: string;
   readonly key: string;
   readonly conflictPolicy: 'siblings' | 'last-write-wins';
-  /** The nodes that keep it, in order of preference. */
+  /** The key's replicas, in preference order. */
   readonly homes: readonly string[];
-  /** Others that kept it at some time, or were to, because the members have changed. Absent: none. */
+  /** Other nodes that were, or were about to become, replicas during membership changes. */
   readonly formerReplicas?: readonly string[] | undefined;
-  /** The fewest homes that it had at any time. Absent: always as many. */
+  /** The lowest replication factor during the run. Absent if it never changed. */
   readonly replicasLeast?: number | undefined;
-  /** In the order of their ids. */
+  /** Sorted by ID. */
   readonly attempts: readonly Attempt[];
-  /** Every version ever stored by a replica, several under one dot if that happened. Empty without an observer. */
+  /** Every version that any replica stored, including conflicting versions with one dot. Empty without an observer. */
   readonly witnessed: readonly WitnessedVersion[];
-  /** When all had come to rest; one of each home. Empty where nobody could look. */
+  /** The final state of each replica. Empty if the disks could not be inspected. */
   readonly replicas: readonly ReplicaState[];
-  /** Tombstones and the like that may have been collected; absent where the grace is longer than the run. */
+  /** Records that may have been collected. Absent if the grace period is longer than the run. */
   readonly mortal?: readonly MortalRecord[] | undefined;
-  /** Clients of the run change values that merge by themselves. A deletion then has to see what a quorum holds. */
+  /** True if the run updates CRDTs. A deletion must then read a quorum first. */
   readonly mayBeCounter?: boolean | undefined;
 }
 
-/** One run. */
 export interface RunHistory {
   readonly keys: readonly KeyHistory[];
   readonly memoryLosses: readonly MemoryLoss[];
-  /** When the present process of each node began that remembers attempts at a request, by node. Absent where nobody knows. */
+  /** The start time of each node's current process, for releases that remember the attempts of a request. Absent if unknown. */
   readonly startedMs?: ReadonlyMap<string, number> | undefined;
-  /** When the faults ended. Reads with `final` begin after it. */
+  /** When the faults ended. Final reads start after this time. */
   readonly healedMs: number;
   readonly endedMs: number;
-  /** True where an observer saw every disk: `witnessed` is complete. */
+  /** True if an observer saw every disk, so `witnessed` is complete. */
   readonly omniscient: boolean;
-  /** How wrong the nodes' wall clocks were; absent where nobody knows, and lifetimes are not checked then. */
+  /** The error bounds of the wall clocks. If absent, TTLs are not checked. */
   readonly wallClocks?: WallClocks | undefined;
 }
 
-/** What is known of the wall clocks of all nodes together. */
 export interface WallClocks {
-  /** What a clock without error shows when the clients' clock shows 0: microseconds since 1970. */
+  /** The true time when the clients' clock reads 0, in microseconds since 1970. */
   readonly microsAtZero: number;
-  /** No clock was ever further off than this, jumps and drift and stops included. */
+  /** The largest error of any clock, including jumps, drift and stalls. */
   readonly errorMsMax: number;
-  /** Likewise, after the faults ended. */
+  /** The largest error after the faults ended. */
   readonly errorMsAfterHeal: number;
 }
 
-/** A broken promise. */
+/** A violation of a guarantee. */
 export interface Violation {
-  /** Name of the checker: its file's name. */
+  /** The checker's name, which is also its file name. */
   readonly checker: string;
-  /** What was promised and what happened, in one or two sentences with the ids of the attempts, for a person. */
+  /** A human-readable description that includes the attempt IDs. */
   readonly message: string;
   readonly bucket: string;
   readonly key: string;
-  /** Ids of the attempts that prove it, for the trace. */
+  /** The IDs of the attempts that prove the violation. */
   readonly attempts: readonly number[];
-  /** When it showed; for the trace. */
+  /** When the violation became visible. */
   readonly atMs: number;
 }
 
-/** One promise of the store, checked. Pure. */
+/** A pure function that checks one guarantee. */
 export type Checker = (key: KeyHistory, run: RunHistory) => readonly Violation[];
 
-/** The counter of an entry that stands for its epoch and all earlier ones of its replica. */
+/** The counter of a compacted entry, which covers its epoch and all earlier epochs of the replica. */
 export const allWrites: number = 2 ** 53 - 1;
 
-/** True when who has seen `clock` has seen the write named `dot`. */
 export function clockCovers(clock: ClockEntries, dot: DotName): boolean {
   const [replica, epoch, counter] = dot.split('/').map(Number) as [number, number, number];
   return clock.some(
@@ -260,7 +256,6 @@ export function clockCovers(clock: ClockEntries, dot: DotName): boolean {
   );
 }
 
-/** True when the bearer of the context has seen the write named `dot`. */
 export function seenCovers(context: SeenContext, dot: DotName): boolean {
   return clockCovers(context.clock, dot) || context.dots.includes(dot);
 }

@@ -1,10 +1,9 @@
 /**
- * All that a history tells about the versions of one key, by dot: what made each, what it had seen, what it says. Clients'
- * answers, the observer of the disks and the state at rest are put together here, once for all checkers.
+ * Indexes the versions of one key by dot, combining client responses, disk observations and the final state for all checkers.
  *
- * Whose a version is, is known for certain from a finished write (its answer has the dot) and from a request id that an
- * observer saw. Else its value tells, because no two writes share one; but a touch copies the value that it finds, so
- * where a key was touched, a value proves something only of the first version that an observer saw with it.
+ * A version is attributed to a write by the dot in the write's response, or by a request ID that the observer saw. Otherwise its
+ * unique value identifies the write. A touch copies the current value, so for a touched key the value identifies only the first
+ * version that the observer saw with it.
  */
 
 import { counterIn, coversParts, type DotParts, partsOf } from './clock-floor.ts';
@@ -22,53 +21,53 @@ import {
   type WriteOutcomeSeen,
 } from './history.ts';
 
-/** A write that was acknowledged. */
+/** An acknowledged write. */
 export type DoneWrite = WriteAttempt & { readonly outcome: Extract<WriteOutcomeSeen, { kind: 'done' }> };
-/** A read that was answered. */
+/** A successful read. */
 export type DoneRead = ReadAttempt & { readonly outcome: Extract<ReadOutcomeSeen, { kind: 'done' }> };
 
 export interface KnownVersion {
   readonly dot: DotName;
   readonly parts: DotParts;
-  /** The logical write that made it; `undefined`: nobody can tell. */
+  /** The logical write that created the version, if known. */
   write: number | undefined;
-  /** What its writer had seen, as far as known. */
+  /** What the writer is known to have seen. */
   clock: ClockEntries;
-  /** Single dots that its writer had seen beyond the clock. */
+  /** Individual dots that the writer had seen beyond the clock. */
   dots: readonly DotName[];
-  /** Versions of closed epochs that its writer had seen, though no clock says so. */
+  /** Versions in compacted epochs that the writer had seen, which no clock records. */
   met: readonly DotName[];
-  /** Text that it was seen with; `undefined`: a deletion, or never seen before it expired. */
+  /** `undefined` for a deletion, or for a value that expired before it was seen. */
   value: string | undefined;
-  /** True where it may read as nothing: a deletion, or a value with a deadline. */
+  /** True for a deletion or a value with a TTL, either of which may read as absent. */
   mayBeHidden: boolean;
-  /** Seen with a deadline. */
+  /** True if the version was seen with an expiry time. */
   mortal: boolean;
   writtenAtMicros: number | undefined;
 }
 
 export interface KnownVersions {
   readonly byDot: ReadonlyMap<DotName, KnownVersion>;
-  /** Versions of one logical write: retries make several. */
+  /** The versions of each logical write. Retries can create several. */
   readonly byWrite: ReadonlyMap<number, readonly KnownVersion[]>;
   readonly writes: readonly WriteAttempt[];
   readonly doneWrites: readonly DoneWrite[];
-  /** In the order of their ids. */
+  /** Sorted by ID. */
   readonly doneReads: readonly DoneRead[];
-  /** Attempts of one logical write. */
+  /** The attempts of each logical write. */
   readonly attemptsOf: ReadonlyMap<number, readonly WriteAttempt[]>;
   /**
-   * Attempts that may have made a version under a dot that nobody can name: of unknown outcome, where no version is known or
-   * a retry may have made the one that is; and touches whose answer has no dot.
+   * Attempts that may have created a version with an unknown dot. These are touches whose response has no dot, and attempts with an
+   * unknown outcome for which no version is known or the known one may belong to a retry.
    */
   readonly unseen: readonly WriteAttempt[];
-  /** True where a touch may have made a version with the value of another write. */
+  /** True if a touch may have created a version with another write's value. */
   readonly touched: boolean;
 }
 
 const known = new WeakMap<KeyHistory, KnownVersions>();
 
-/** Computed once for a key: the history must not change afterwards. */
+/** Caches its result, so the history must not change afterward. */
 export function knownVersions(key: KeyHistory): KnownVersions {
   const before = known.get(key);
   if (before !== undefined) return before;
@@ -78,8 +77,8 @@ export function knownVersions(key: KeyHistory): KnownVersions {
 }
 
 /**
- * What an acknowledged write superseded: its context, or what its answer covers beside itself. `undefined` where that cannot
- * be told (a touch without a context whose answer does not name its dot).
+ * Returns what an acknowledged write superseded: its context, or its response's context minus the write itself. Returns `undefined`
+ * for a touch that has no context and whose response has no dot.
  */
 export function supersededBy(write: DoneWrite): SeenContext | undefined {
   const { dot, context } = write.outcome;
@@ -141,7 +140,7 @@ function collect(key: KeyHistory): KnownVersions {
   };
   const learn = (seen: SeenVersion): KnownVersion => {
     const version = see(seen.dot);
-    // It loses entries when epochs are closed.
+    // Compaction removes entries, so keep the longer clock.
     if (seen.clock.length > version.clock.length) version.clock = seen.clock;
     version.writtenAtMicros = seen.writtenAtMicros;
     version.value ??= seen.value;
@@ -153,7 +152,7 @@ function collect(key: KeyHistory): KnownVersions {
   for (const seen of key.witnessed) {
     const version = learn(seen);
     if (seen.value !== undefined && !valuesStored.has(seen.value)) {
-      // A touch finds a value only after it was stored: the first version that has it is that of the put.
+      // A touch can only copy a stored value, so the first version with that value belongs to the put.
       valuesStored.add(seen.value);
       version.write ??= writeOfValue.get(seen.value);
     }
@@ -172,10 +171,10 @@ function collect(key: KeyHistory): KnownVersions {
     const version = see(dot);
     version.write = write.write;
     if (write.value !== undefined) version.value ??= write.value;
-    // A lifetime may come from the bucket, or from what was superseded: never seen, it may have passed.
+    // The version may have inherited a TTL from the bucket or a superseded version, and expired before it was seen.
     if (write.action !== 'put' || (isNew && mortal)) version.mayBeHidden = true;
     const seen = supersededBy(write);
-    // A replay tells what the first attempt had seen only in part.
+    // A replayed response reveals only part of what the first attempt had seen.
     if (isNew && seen !== undefined) version.clock = seen.clock;
     if (seen !== undefined && seen.dots.length > 0) version.dots = seen.dots;
   }
@@ -205,8 +204,8 @@ function collect(key: KeyHistory): KnownVersions {
 }
 
 /**
- * A replica leaves closed epochs out of the clock before anybody sees it. The writer had seen them all the same, as the context says that it
- * sent. Closed entries in there prove nothing: see `readBefore`.
+ * Restores the entries that a replica removed from a version's clock by compaction, using the context that the writer sent.
+ * Compacted entries in that context prove nothing (see `readBefore`).
  */
 function withSentClock(clock: ClockEntries, attempts: readonly WriteAttempt[]): ClockEntries {
   const [first] = attempts;

@@ -1,9 +1,9 @@
 /**
- * Real-time order between what was acknowledged and the reads that began later, for promises that rest on quorums meeting:
- * what `copies` homes hold is met by every read that asks R of N homes, if `copies + R > N`.
+ * Matches acknowledged operations with later reads, for guarantees that rely on quorum intersection. A read of R out of N replicas
+ * sees data held by `copies` replicas if `copies + R > N`.
  *
- * Times are compared with `<=`: a read that begins at the very instant of an answer begins after what was answered was
- * decided. They must therefore not be rounded.
+ * Times are compared with `<=`, because a read that starts at the instant of a response comes after it. Times must therefore not be
+ * rounded.
  */
 
 import { ClockFloor } from './clock-floor.ts';
@@ -11,7 +11,7 @@ import { type Copies, copiesLeft, lossesOfReplicas, responsesOf } from './copies
 import type { Attempt, ClockEntries, DotName, KeyHistory, RunHistory } from './history.ts';
 import { type DoneRead, knownVersions } from './known-versions.ts';
 
-/** Something that later reads have to reckon with. */
+/** An operation that later reads must reflect. */
 export interface Source {
   readonly attempt: Attempt;
   readonly copies: Copies;
@@ -26,8 +26,8 @@ interface Group {
 }
 
 /**
- * Calls `judge` for each answered read with the join of the sources that it certainly met: once for each group of sources
- * with as many copies and the same losses behind them. Linear in attempts, but for the losses.
+ * Calls `judge` for each successful read with the join of the sources that it must have seen, once for each group of sources with
+ * the same number of copies and the same losses. Linear in the number of attempts, apart from losses.
  */
 export function checkLaterReads(
   key: KeyHistory,

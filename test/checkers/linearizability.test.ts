@@ -13,7 +13,7 @@ interface Op {
   readonly value: string;
 }
 
-/** A string that is put, appended to and got: the model of Porcupine's tests. */
+/** A string with put, append and get, as in Porcupine's tests. */
 const text: SequentialModel<string, Op> = {
   init: '',
   step: (state, { kind, value }) => {
@@ -45,32 +45,32 @@ function verdict(...operations: readonly TimedOperation<Op>[]): string {
   return checkLinearizable(text, operations).kind;
 }
 
-test('nothing, and one after the other', () => {
+test('accepts empty and sequential histories', () => {
   expect(verdict()).toBe('linearizable');
   expect(
     verdict(op('put', 'a', 0, 1), op('get', 'a', 2, 3), op('put', 'b', 4, 5), op('get', 'b', 6, 7)),
   ).toBe('linearizable');
 });
 
-test('a stale read', () => {
+test('rejects a stale read', () => {
   expect(verdict(op('put', 'a', 0, 1), op('put', 'b', 2, 3), op('get', 'a', 4, 5))).toBe('violated');
 });
 
-test('concurrent writes, reads agree on an order or they do not', () => {
+test('reads must agree on the order of concurrent writes', () => {
   const writes = [op('put', 'a', 0, 10), op('put', 'b', 0, 10)];
   expect(verdict(...writes, op('get', 'a', 11, 12), op('get', 'a', 13, 14))).toBe('linearizable');
   expect(verdict(...writes, op('get', 'b', 1, 2), op('get', 'a', 3, 12))).toBe('linearizable');
   expect(verdict(...writes, op('get', 'a', 11, 12), op('get', 'b', 13, 14))).toBe('violated');
 });
 
-test('new to one reader, then old to another', () => {
+test('rejects an old value that is read after a new one', () => {
   // Porcupine's example of a register: put 100, then get 0 after get 100.
   const put = op('put', '100', 0, 100);
   expect(verdict(put, op('get', '100', 5, 35), op('get', '', 30, 60))).toBe('linearizable');
   expect(verdict(put, op('get', '100', 10, 30), op('get', '', 40, 90))).toBe('violated');
 });
 
-test('an unknown outcome takes effect later, or never, and only once', () => {
+test('a write with an unknown outcome takes effect at most once', () => {
   const unknown = op('append', 'x', 0, forever);
   expect(verdict(unknown, op('get', '', 5, 6))).toBe('linearizable');
   expect(verdict(unknown, op('get', '', 5, 6), op('get', 'x', 7, 8))).toBe('linearizable');
@@ -79,17 +79,17 @@ test('an unknown outcome takes effect later, or never, and only once', () => {
   expect(verdict(op('get', 'x', 0, 1), op('append', 'x', 2, forever))).toBe('violated');
 });
 
-test('the order that it finds explains the history', () => {
+test('returns a valid order', () => {
   const operations = [op('get', 'ab', 0, 10), op('append', 'b', 0, 10), op('append', 'a', 0, 10)];
   expect(checkLinearizable(text, operations)).toEqual({ kind: 'linearizable', order: [2, 1, 0] });
 });
 
-test('who is to blame', () => {
+test('identifies the blocked operation', () => {
   const operations = [op('put', 'a', 0, 1), op('get', 'a', 2, 3), op('get', 'z', 4, 5), op('get', 'a', 6, 7)];
   expect(checkLinearizable(text, operations)).toEqual({ kind: 'violated', order: [0, 1], blocked: 2 });
 });
 
-test('keys are checked apart', () => {
+test('checks each key separately', () => {
   const verdicts = linearizableByKey(
     text,
     [op('put', 'a', 0, 1, 'k'), op('get', '', 2, 3, 'l'), op('get', '', 4, 5, 'k')],
@@ -98,13 +98,13 @@ test('keys are checked apart', () => {
   expect([...verdicts].map(([key, { kind }]) => `${key} ${kind}`)).toEqual(['k violated', 'l linearizable']);
 });
 
-test('a search that takes too long is undecided', () => {
+test('is undecided when the search reaches its limit', () => {
   const { operations } = concurrentHistory(3, 60, 20);
   const broken = [...operations, op('get', 'never written', 100_000, 100_001)];
   expect(checkLinearizable(text, broken, { stepsMax: 1_000 })).toEqual({ kind: 'undecided', steps: 1_000 });
 });
 
-/** A history that is linearizable because it was made from one order; `overlap` operations run at any time. */
+/** Generates a linearizable history with `overlap` concurrent operations. */
 function concurrentHistory(
   seed: number,
   count: number,
@@ -130,14 +130,14 @@ function concurrentHistory(
   return { operations, points };
 }
 
-// Where the search tries orders without remembering what it has seen, this does not end before the time-out.
-test('200 operations, many at a time, are accepted', () => {
+// Without memoization, this test times out.
+test('accepts 200 highly concurrent operations', () => {
   for (let seed = 1; seed <= 20; seed++) {
     expect(checkLinearizable(text, concurrentHistory(seed, 200, 16).operations).kind).toBe('linearizable');
   }
 });
 
-test('of random small histories it says what trying every order says', () => {
+test('agrees with brute force on small random histories', () => {
   const found = { linearizable: 0, violated: 0 };
   for (let seed = 1; seed <= 3_000; seed++) {
     const random = new SeededRandom(seed);
@@ -159,7 +159,7 @@ test('of random small histories it says what trying every order says', () => {
   expect(found.violated).toBeGreaterThan(300);
 });
 
-/** The definition, tried out. */
+/** Checks linearizability by trying every order. */
 function everyOrder(
   operations: readonly TimedOperation<Op>[],
   taken: ReadonlySet<number>,

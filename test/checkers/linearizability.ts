@@ -1,17 +1,15 @@
 /**
- * Whether a history of concurrent operations could have happened one at a time, each between its call and its return: the
- * algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) with the memory of Lowe ("Testing for
- * Linearizability", 2017), as in Porcupine: a set of operations that were taken, with the state they led to, is never tried twice.
+ * A linearizability checker. Like Porcupine, it uses the algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects",
+ * 1993) with Lowe's memoization ("Testing for Linearizability", 2017), so it never revisits the same set of operations and state.
  *
- * An operation of unknown outcome returns never: it may take effect at any time after its call, or not at all. One that
- * certainly failed is left out by the caller. Operations at different objects are checked apart (`linearizableByKey`): a
- * history is linearizable if that of each object is (Herlihy and Wing, 1990).
+ * An operation with an unknown outcome may take effect at any time after its call, or never. The caller omits operations that
+ * definitely failed. `linearizableByKey` checks each object separately, because a history is linearizable if each object's history
+ * is (Herlihy and Wing, 1990).
  */
 
-/** A sequential object. */
 export interface SequentialModel<State, Op> {
   readonly init: State;
-  /** The state after the operation with what it answered; `undefined`: it cannot answer that in this state. */
+  /** Returns the state after the operation, or `undefined` if its response is impossible in this state. */
   step(state: State, op: Op): State | undefined;
   equal(a: State, b: State): boolean;
   /** Equal states have equal hashes. */
@@ -21,7 +19,7 @@ export interface SequentialModel<State, Op> {
 export interface TimedOperation<Op> {
   readonly op: Op;
   readonly callMs: number;
-  /** Infinity: of unknown outcome. It then need not take effect. */
+  /** Infinity if the outcome is unknown, in which case the operation need not take effect. */
   readonly returnMs: number;
 }
 
@@ -30,23 +28,23 @@ export type LinearizabilityVerdict =
       readonly kind: 'linearizable' /** Indices of the operations in an order that explains them. */;
       readonly order: readonly number[];
     }
-  /** `blocked`: the operation that no order could explain, in the longest one that was found. */
+  /** `order` is the longest valid order found, and `blocked` is the operation that could not extend it. */
   | { readonly kind: 'violated'; readonly order: readonly number[]; readonly blocked: number }
-  /** Too many steps. Nothing is known. */
+  /** The search reached its step limit. */
   | { readonly kind: 'undecided'; readonly steps: number };
 
 export interface LinearizabilityOptions {
-  /** Operations tried before it gives up. */
+  /** The maximum number of operations to try. */
   readonly stepsMax: number;
 }
 
 const defaults: LinearizabilityOptions = { stepsMax: 1_000_000 };
 
-/** A call or a return, in a list that gives and takes back. */
+/** A call or return in a linked list that supports removal and reinsertion. */
 interface Entry {
   readonly operation: number;
   readonly isCall: boolean;
-  /** Of a call: its return. */
+  /** For a call, the matching return. */
   match: Entry | undefined;
   before: Entry;
   next: Entry | undefined;
@@ -89,7 +87,7 @@ export function checkLinearizable<State, Op>(
       entry = entry.next;
       continue;
     }
-    // A return that was not taken, or nothing but operations of unknown outcome after it: go back.
+    // Backtrack: this is the return of an operation that isn't linearized yet, or only unknown outcomes remain.
     if (calls.length >= best.length) {
       best = calls.map((call) => call.entry.operation);
       blocked = entry?.operation ?? -1;
@@ -106,7 +104,7 @@ export function checkLinearizable<State, Op>(
   return { kind: 'linearizable', order: calls.map((call) => call.entry.operation) };
 }
 
-/** Checks the operations of each key apart. The verdict of the first key that is not linearizable, with its key. */
+/** Checks the operations of each key separately. */
 export function linearizableByKey<State, Op>(
   model: SequentialModel<State, Op>,
   operations: readonly TimedOperation<Op>[],
@@ -125,7 +123,7 @@ export function linearizableByKey<State, Op>(
   return verdicts;
 }
 
-/** Calls and returns in order of time; at one instant calls come first, which allows more. */
+/** Lists calls and returns in time order. Calls come first in a tie, which allows more orders. */
 function listOf<Op>(operations: readonly TimedOperation<Op>[]): Entry {
   const events: { readonly atMs: number; readonly isCall: boolean; readonly operation: number }[] = [];
   operations.forEach(({ callMs, returnMs }, operation) => {
@@ -147,13 +145,13 @@ function listOf<Op>(operations: readonly TimedOperation<Op>[]): Entry {
   return head;
 }
 
-/** Takes a call and its return out of the list. */
+/** Removes a call and its return from the list. */
 function lift(entry: Entry): void {
   remove(entry);
   if (entry.match !== undefined) remove(entry.match);
 }
 
-/** Puts them back where they were: last out, first in. */
+/** Undoes `lift`. Entries must be restored in reverse order. */
 function unlift(entry: Entry): void {
   if (entry.match !== undefined) restore(entry.match);
   restore(entry);
@@ -169,7 +167,7 @@ function restore(entry: Entry): void {
   if (entry.next !== undefined) entry.next.before = entry;
 }
 
-/** Sets of operations with the state that they led to. */
+/** The visited pairs of linearized operations and resulting state. */
 class Tried<State, Op> {
   readonly #model: SequentialModel<State, Op>;
   readonly #buckets = new Map<number, { readonly taken: Uint32Array; readonly state: State }[]>();
@@ -178,7 +176,7 @@ class Tried<State, Op> {
     this.#model = model;
   }
 
-  /** False when it was there already. */
+  /** Returns false if the pair was already visited. */
   add(taken: Uint32Array, state: State): boolean {
     let hash = this.#model.hash(state) | 0;
     for (const word of taken) hash = (Math.imul(hash, 31) + word) | 0;

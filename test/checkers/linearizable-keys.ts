@@ -1,11 +1,10 @@
 /**
- * Keys of linearizable buckets: all operations on a key could have happened one at a time, each between its call and its answer. Conditions are
- * part of that, and a refusal shows the state in which its condition was false.
+ * Checks that the operations on each key of a linearizable bucket are linearizable. This includes conditions: a rejected write
+ * returns the state in which its condition was false.
  *
- * Besides, revisions name writes: no two writes of a key have the same one, and later writes have greater ones. That is what fencing tokens
- * rest on.
+ * Revisions must also be unique and increasing, because fencing tokens rely on that.
  *
- * A write of unknown outcome may take effect later, or never. So may the deletion of a value whose time is over.
+ * A write with an unknown outcome may take effect later or never. The same applies to the deletion of an expired value.
  */
 
 import type { Violation } from './history.ts';
@@ -13,27 +12,27 @@ import { checkLinearizable, type SequentialModel, type TimedOperation } from './
 
 const name = 'linearizable';
 
-/** The write whose value a key has. 0: the key is absent. Writes count from 1. */
+/** The number of the write whose value the key holds, starting at 1. Zero means that the key is absent. */
 export type KeyState = number;
 
 export type KeyTest =
   | { readonly kind: 'absent' | 'present' }
-  /** Not written since somebody saw this state. */
+  /** The key has not been written since a client saw this state. */
   | { readonly kind: 'unchanged'; readonly since: KeyState };
 
-/** One attempt to do something, or several at the same request. */
+/** One request, including its retries. */
 export interface KeyAttempt {
   readonly bucket: string;
   readonly key: string;
   readonly client: string;
   readonly kind: 'read' | 'put' | 'delete' | 'touch';
-  /** What a put leaves. */
+  /** The state after a put. */
   readonly write: KeyState;
   readonly test: KeyTest | undefined;
   readonly ttlMs: number | undefined;
   readonly invokedMs: number;
   returnedMs: number;
-  /** `shows`: the answer to a read, or the state in which a write was refused. */
+  /** `shows` is the result of a read, or the state in which a write was rejected. */
   outcome:
     | { readonly kind: 'unknown' | 'not-applied' }
     | { readonly kind: 'applied'; readonly revision: number }
@@ -41,17 +40,17 @@ export interface KeyAttempt {
 }
 
 type Operation = Pick<KeyAttempt, 'kind' | 'write' | 'test'> & {
-  /** `undefined`: it was applied, if it happened at all. */
+  /** `undefined` if the write was applied or may have been. */
   readonly shown: KeyState | undefined;
 };
 
-/** How one key answers, if it does one thing at a time. */
+/** The sequential specification of one key. */
 export const linearizableKey: SequentialModel<KeyState, Operation> = {
   init: 0,
   step: (state, { kind, write, test, shown }) => {
     if (kind === 'read') return shown === state ? state : undefined;
     if (shown !== undefined) {
-      // Whoever saw the key absent may be refused though it still is: deletions of other keys raise its revision.
+      // A condition on an absent key may fail even though the key is still absent, because deleting other keys raises its revision.
       const mayReject = !holds(state, test) || (test?.kind === 'unchanged' && test.since === 0);
       return mayReject && shown === state ? state : undefined;
     }
@@ -75,10 +74,10 @@ function holds(state: KeyState, test: KeyTest | undefined): boolean {
   }
 }
 
-/** Steps of the search for one key. With more it stays undecided. */
+/** The search limit for one key. Beyond it, the result is undecided. */
 const stepsMax = 2_000_000;
 
-/** `clockErrorMs`: by so much a value may seem to have expired too early. */
+/** `clockErrorMs` is how early a value may appear to expire. */
 export function linearizableKeys(
   attempts: readonly KeyAttempt[],
   clockErrorMs: number,
@@ -86,7 +85,7 @@ export function linearizableKeys(
   return checkLinearizableKeys(attempts, clockErrorMs).violations;
 }
 
-/** The same, and for how many keys the search gave up. */
+/** Like `linearizableKeys`, but also returns the number of undecided keys. */
 export function checkLinearizableKeys(
   attempts: readonly KeyAttempt[],
   clockErrorMs: number,

@@ -17,7 +17,7 @@ function twoWrites(): HandMadeHistory {
     .put('v2', 10, 15, 'b1', { context: seen('a1') });
 }
 
-test('reads that follow the writer', () => {
+test('accepts reads that follow the writer', () => {
   const history = twoWrites()
     .read(1, 4, '', [])
     .read(6, 7, 'a1', [v1])
@@ -26,7 +26,7 @@ test('reads that follow the writer', () => {
   expect(kind(history)).toBe('linearizable');
 });
 
-test('a read that misses the last write', () => {
+test('rejects a read that misses the last write', () => {
   const history = twoWrites().read(16, 17, 'a1', [v1]);
   expect(kind(history)).toBe('violated');
   expect(linearizableRegister(history.history(), history.run())[0]?.message).toBe(
@@ -35,12 +35,12 @@ test('a read that misses the last write', () => {
   );
 });
 
-test('new, then old, while the write is under way', () => {
+test('rejects an old value after a new one during a write', () => {
   expect(kind(twoWrites().read(11, 12, 'a1 b1', [v2]).read(13, 14, 'a1', [v1]))).toBe('violated');
   expect(kind(twoWrites().read(11, 13, 'a1 b1', [v2]).read(12, 14, 'a1', [v1]))).toBe('linearizable');
 });
 
-test('an unknown write may take effect later, or never', () => {
+test('a write with an unknown outcome may take effect later or never', () => {
   const history = (): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 5, 'a1', nothing)
@@ -50,7 +50,7 @@ test('an unknown write may take effect later, or never', () => {
   expect(kind(history().read(20, 21, 'a1 b1', [v2]).read(30, 31, 'a1', [v1]))).toBe('violated');
 });
 
-test('an unknown write that arrives beside the next is not the value', () => {
+test('ignores a late write that becomes a sibling of its successor', () => {
   const v3 = { dot: 'c1', clock: 'a1', value: 'v3' };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', nothing)
@@ -62,7 +62,7 @@ test('an unknown write that arrives beside the next is not the value', () => {
   expect(kind(history)).toBe('linearizable');
 });
 
-test('a newest write that is known and not shown explains nothing', () => {
+test('rejects a read that covers the newest write but omits it', () => {
   expect(kind(twoWrites().read(16, 17, 'a1 b1', [v1]))).toBe('violated');
   const deleted = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', nothing)
@@ -70,7 +70,7 @@ test('a newest write that is known and not shown explains nothing', () => {
   expect(kind(deleted.read(16, 17, 'a2', []))).toBe('linearizable');
 });
 
-test('retries are one operation, refused attempts are none', () => {
+test('merges retries into one operation and ignores rejected attempts', () => {
   const id = { write: 2, requestId: 'aa', context: seen('a1') };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', nothing)
@@ -83,8 +83,8 @@ test('retries are one operation, refused attempts are none', () => {
   expect(kind(history.read(25, 26, 'a1', [v1]))).toBe('violated');
 });
 
-test('what is no register, and why', () => {
-  expect(kind(twoWrites())).toBe('nobody reads it at a quorum');
+test('explains why a key is not a register', () => {
+  expect(kind(twoWrites())).toBe('it is never read at a quorum');
   const read = (history: HandMadeHistory): HandMadeHistory => history.read(30, 31, '', []);
   expect(kind(read(twoWrites().put('v3', 20, 21, 'c1', { ...nothing, client: 'other' })))).toBe(
     'it has several writers',
@@ -99,13 +99,13 @@ test('what is no register, and why', () => {
   expect(kind(read(twoWrites().touch(20, 21, 'c1', { outcome: done('c1', seen('c1')) })))).toBe(
     'it is touched',
   );
-  expect(kind(read(twoWrites().loss('n1', 3, 'records')))).toBe('a home lost memory');
+  expect(kind(read(twoWrites().loss('n1', 3, 'records')))).toBe('a replica lost data');
   expect(kind(read(new HandMadeHistory({ conflictPolicy: 'last-write-wins' })))).toBe(
-    'the last write wins here',
+    'the bucket uses last-write-wins',
   );
 });
 
-test('how many were checked', () => {
+test('counts the checked keys', () => {
   const run = twoWrites()
     .read(16, 17, 'a1 b1', [v2])
     .run([new HandMadeHistory({ key: 'l' }).history()]);

@@ -1,22 +1,18 @@
 /**
- * A key with a single writer is a linearizable register: the algorithm of Attiya, Bar-Noy and Dolev ("Sharing Memory Robustly
- * in Message-Passing Systems", 1995) is what QUORUM writes and QUORUM reads that repair before they answer amount to.
+ * Checks that a key with a single writer is a linearizable register. QUORUM writes and QUORUM reads with blocking read repair
+ * implement the algorithm of Attiya, Bar-Noy and Dolev ("Sharing Memory Robustly in Message-Passing Systems", 1995).
  *
- * The promise holds for a key of a bucket that keeps siblings, if one client alone writes it, one logical write after the
- * other, always with the context of what it had seen, at a quorum or more. The writes then have an order of their own, and a read
- * has seen all writes up to some point of it: *the newest write of that order which the read's context covers* is the
- * value of the register. Older ones may stand beside it as siblings: a write of unknown outcome that arrives late, when
- * its writer went on without having seen it. They are no longer the value, whether or not readers still see them. The newest
- * itself must be shown, unless it is a deletion or has a lifetime.
+ * The guarantee applies if the bucket keeps siblings and one client writes the key sequentially, always with its latest context and
+ * at a quorum or higher. The register's value is the newest write that the read's context covers. The read must return that write,
+ * unless it is a deletion or has a TTL. Older writes may remain as siblings, for example when a write with an unknown outcome
+ * arrives late, but they don't count as the value.
  *
- * A write of unknown outcome may take effect later or never; one that was reported as not applied does not. Attempts of
- * one logical write are one operation, from the first call to the first acknowledgement. Reads below the quorum are left
- * out: nothing orders them.
+ * A write with an unknown outcome may take effect later or never. The attempts of a logical write form one operation, from the
+ * first call to the first acknowledgment. Writes reported as not applied and reads below a quorum are ignored.
  *
- * Not checked: keys of which a home lost memory, of whatever kind, because nothing keeps quorums meeting then
- * (`quorum-reads-never-go-back` checks what is left of the promise); keys with a write of unknown outcome whose dot nobody
- * knows, unless it was never seen and so need not have happened; blind writes. Where the search does not
- * end within its bound the verdict is `undecided`: no violation, but counted (`registerCounts`), for nothing was checked.
+ * Not checked: blind writes, keys whose replicas lost any data (quorums may then not intersect, see `quorum-reads-never-go-back`),
+ * and keys with a write whose outcome and dot are unknown, unless that write was never seen. If the search reaches its limit, the
+ * key is `undecided`, which `registerCounts` counts but is not a violation.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -29,7 +25,7 @@ import { checkLinearizable, type SequentialModel, type TimedOperation } from './
 
 const name = 'linearizable-register';
 
-/** The value is the position of the newest write; 0: nothing was written. */
+/** `position` is that of the newest write, or 0 if nothing was written. */
 type RegisterOperation = { readonly kind: 'write' | 'read'; readonly position: number };
 
 export const register: SequentialModel<number, RegisterOperation> = {
@@ -48,7 +44,7 @@ export type RegisterAssessment =
   | { readonly kind: 'undecided'; readonly steps: number }
   | { readonly kind: 'violated'; readonly violation: Violation };
 
-/** Operations tried for one key before it is left undecided. */
+/** The search limit for one key. Beyond it, the result is undecided. */
 const stepsMax = 200_000;
 
 export function linearizableRegister(key: KeyHistory, run: RunHistory): readonly Violation[] {
@@ -56,7 +52,7 @@ export function linearizableRegister(key: KeyHistory, run: RunHistory): readonly
   return assessment.kind === 'violated' ? [assessment.violation] : [];
 }
 
-/** How many keys of the run were checked as registers, and how many could not be decided. */
+/** Counts the keys that were checked as registers and those that were undecided. */
 export function registerCounts(run: RunHistory): {
   readonly checked: number;
   readonly undecided: number;
@@ -84,18 +80,18 @@ export function checkRegister(key: KeyHistory, run: RunHistory): RegisterAssessm
   return assessment;
 }
 
-/** One logical write in the writer's order. */
 interface OrderedWrite {
   readonly attempts: readonly WriteAttempt[];
   readonly position: number;
   readonly callMs: number;
-  /** Of the first acknowledgement. */
+  /** The time of the first acknowledgment. */
   readonly returnMs: number;
 }
 
 function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
-  if (key.conflictPolicy !== 'siblings') return { kind: 'not-applicable', why: 'the last write wins here' };
-  if (lossesOfReplicas(key, run).length > 0) return { kind: 'not-applicable', why: 'a home lost memory' };
+  if (key.conflictPolicy !== 'siblings')
+    return { kind: 'not-applicable', why: 'the bucket uses last-write-wins' };
+  if (lossesOfReplicas(key, run).length > 0) return { kind: 'not-applicable', why: 'a replica lost data' };
   const known = knownVersions(key);
   const writes = orderOf(known, quorumOf(key.homes.length), key.homes.length);
   if (typeof writes === 'string') return { kind: 'not-applicable', why: writes };
@@ -111,9 +107,9 @@ function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
     operations.push({ op: { kind: 'read', position }, callMs: read.invokedMs, returnMs: read.returnedMs });
     behind.push({ read });
   }
-  if (operations.length === 0) return { kind: 'not-applicable', why: 'nobody reads it at a quorum' };
+  if (operations.length === 0) return { kind: 'not-applicable', why: 'it is never read at a quorum' };
   for (const write of writes) {
-    // Of unknown outcome and never read: that it never took effect explains everything that it could explain.
+    // A write with an unknown outcome that was never read can be assumed not to have happened.
     if (write.returnMs === Number.POSITIVE_INFINITY && !positionsRead.has(write.position)) continue;
     const { position, callMs, returnMs } = write;
     operations.push({ op: { kind: 'write', position }, callMs, returnMs });
@@ -137,7 +133,7 @@ function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
       const what = blocked === undefined ? 'the operations' : attemptText(blocked);
       const message =
         read === undefined
-          ? `no order of the operations explains them: ${what} returned, but what was read around it does not fit`
+          ? `no order of the operations is valid: ${what} returned, but conflicts with the surrounding reads`
           : `no order of the operations explains ${what}, whose newest write is ${value}`;
       const involved = newest === undefined ? attempts : [...attempts, newest];
       return {
@@ -148,11 +144,11 @@ function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
   }
 }
 
-/** The logical writes in the order of their one writer, or why they have none. */
+/** Returns the logical writes in the writer's order, or the reason why there is no such order. */
 function orderOf(known: KnownVersions, quorum: number, replicas: number): readonly OrderedWrite[] | string {
   const ordered: OrderedWrite[] = [];
   let client: string | undefined;
-  /** When the writer had heard of all its writes so far. */
+  /** When the writer's previous writes had all returned. */
   let lastEndMs = 0;
   for (const attempts of known.attemptsOf.values()) {
     let returnMs = Number.POSITIVE_INFINITY;
@@ -161,12 +157,12 @@ function orderOf(known: KnownVersions, quorum: number, replicas: number): readon
     for (const attempt of attempts) {
       client ??= attempt.client;
       if (attempt.client !== client) return 'it has several writers';
-      // Who never hears gives up at some time: then the write is one of unknown outcome like others.
+      // A client that gets no response eventually gives up, which leaves an unknown outcome.
       if (attempt.returnedMs !== Number.POSITIVE_INFINITY) endMs = Math.max(endMs, attempt.returnedMs);
       if (attempt.outcome.kind === 'not-applied') continue;
       if (attempt.action === 'touch') return 'it is touched';
       if (attempt.causality !== 'context') return 'it is written without a context';
-      if (attempt.sloppy === true) return 'stand-ins counted for its writes';
+      if (attempt.sloppy === true) return 'its writes use fallback nodes';
       if (attempt.level === 'any' || responsesOf(attempt.level, replicas) < quorum)
         return 'it is written below the quorum';
       happened = true;
@@ -177,11 +173,11 @@ function orderOf(known: KnownVersions, quorum: number, replicas: number): readon
     lastEndMs = Math.max(lastEndMs, endMs);
     if (happened) ordered.push({ attempts, position: ordered.length + 1, callMs, returnMs });
   }
-  if (ordered.length === 0) return 'nobody writes it';
+  if (ordered.length === 0) return 'it is never written';
   return ordered;
 }
 
-/** The newest write that the answer's context covers; 0: none; -1: it is covered, and must be shown, but is not. */
+/** Returns the position of the newest write that the read's context covers: 0 if none, or -1 if the read wrongly omits it. */
 function newestSeen(
   known: KnownVersions,
   writes: readonly OrderedWrite[],
@@ -192,7 +188,7 @@ function newestSeen(
     const { attempts, position } = writes[i] as OrderedWrite;
     const versions = known.byWrite.get((attempts[0] as WriteAttempt).write) ?? [];
     if (!versions.some((version) => seenCovers(context, version.dot))) continue;
-    // A later write may have superseded it under a dot that nobody knows.
+    // A later write with an unknown dot may have superseded it.
     if (known.unseen.length > 0 || versions.some((version) => version.mayBeHidden)) return position;
     const isShown = versions.some((version) => outcome.versions.some((shown) => shown.dot === version.dot));
     return isShown ? position : -1;

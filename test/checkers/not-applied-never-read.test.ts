@@ -9,12 +9,12 @@ function violations(history: HandMadeHistory): readonly string[] {
 
 const rejected = { outcome: notApplied() };
 
-test('a write that was refused and never seen again', () => {
+test('accepts a rejected write that is never seen', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, undefined, rejected).read(10, 11, '', []);
   expect(violations(history)).toEqual([]);
 });
 
-test('a refused write that is read', () => {
+test('reports a rejected write that is read', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, rejected)
     .read(10, 11, 'a1', [{ dot: 'a1', value: 'v1' }]);
@@ -24,21 +24,21 @@ test('a refused write that is read', () => {
   ]);
 });
 
-test('a refused write that is on a disk, though nobody read it', () => {
+test('reports a rejected write that is stored but never read', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, rejected)
     .witness({ dot: 'a1', value: 'v1' }, 3);
   expect(violations(history)).toEqual([expect.stringContaining('n1 stored it at 3 ms')]);
 });
 
-test('a refused write that a home holds at rest', () => {
+test('reports a rejected write in the final state', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, rejected)
     .rest('a1', [{ dot: 'a1', value: 'v1' }]);
-  expect(violations(history)).toEqual([expect.stringContaining('n1 holds it at rest')]);
+  expect(violations(history)).toEqual([expect.stringContaining('n1 holds it at the end')]);
 });
 
-test('another attempt of the same request may have happened', () => {
+test('another attempt of the same request may have been applied', () => {
   const id = { requestId: 'aa', write: 1 };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, id)
@@ -47,7 +47,7 @@ test('another attempt of the same request may have happened', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('two attempts of one request, both refused, excuse each other of nothing', () => {
+test('reports a request whose attempts were all rejected', () => {
   const id = { requestId: 'aa', write: 1, ...rejected };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, undefined, id)
@@ -56,14 +56,14 @@ test('two attempts of one request, both refused, excuse each other of nothing', 
   expect(violations(history)).toHaveLength(1);
 });
 
-test('a refused deletion is told by its request id', () => {
+test('identifies a rejected delete by its request ID', () => {
   const history = new HandMadeHistory()
     .delete(0, 5, undefined, { ...rejected, requestId: 'dd' })
     .witness({ dot: 'a2' }, 3, { requestId: 'dd' });
   expect(violations(history)[0]).toContain('delete 1 was reported as not applied');
 });
 
-test('deletions without an id are counted', () => {
+test('counts deletes that have no request ID', () => {
   const history = new HandMadeHistory()
     .delete(0, 5, 'a1')
     .delete(6, 9, undefined, { context: seen('a1') })
@@ -72,5 +72,5 @@ test('deletions without an id are counted', () => {
     .witness({ dot: 'b1' }, 8);
   expect(violations(history)).toEqual([]);
   history.witness({ dot: 'c1' }, 12);
-  expect(violations(history)).toEqual([expect.stringContaining('only 1 are of unknown outcome')]);
+  expect(violations(history)).toEqual([expect.stringContaining('only 1 have an unknown outcome')]);
 });

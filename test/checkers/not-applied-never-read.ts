@@ -1,13 +1,12 @@
 /**
- * Promise 2 (docs/concepts/consistency.md): a write that was reported as NOT_APPLIED is never read, nor is it ever on a disk.
+ * Guarantee 2 (docs/concepts/consistency.md): a write reported as NOT_APPLIED is never read or stored.
  *
- * A value names its write, so a value that is read, witnessed or at rest must come from an attempt that was done or of
- * unknown outcome. Another attempt of the same logical write excuses it: retries with one request id are one write, and
- * "this attempt was not applied" says nothing of the one before. What has no value of its own (deletions, touches) is told
- * by its request id. For deletions without an id an observer of the disks counts: each attempt makes at most one version, so
- * there must be no more unexplained deletions than deletes of unknown outcome.
+ * Every value that is read or stored must come from an attempt that succeeded or had an unknown outcome. NOT_APPLIED describes one
+ * attempt only, so another attempt with the same request ID can account for the value. Deletes and touches have no value and are
+ * identified by request ID. Deletes without an ID are counted instead: each attempt creates at most one version, so unexplained
+ * deletions must not outnumber deletes with an unknown outcome.
  *
- * Not checked: touches without request id, and without an observer all that has no value.
+ * Not checked: touches without a request ID, and any write without a value if there is no disk observer.
  */
 
 import { attemptsText, attemptText, violationOf } from './attempt-text.ts';
@@ -57,7 +56,7 @@ export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly 
     for (const { versions, node } of key.replicas) {
       for (const { value, dot } of versions) {
         if (value !== undefined)
-          report(byValue.get(value), `${node} holds it at rest as ${dot}`, run.endedMs);
+          report(byValue.get(value), `${node} holds it at the end as ${dot}`, run.endedMs);
       }
     }
   }
@@ -65,7 +64,7 @@ export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly 
   return violations;
 }
 
-/** True when an attempt of the same write, with the same content, was or may have been applied. */
+/** Returns true if another attempt of the same write, with the same content, may have been applied. */
 function mayHaveHappened(known: KnownVersions, rejected: WriteAttempt): boolean {
   const attempts = known.attemptsOf.get(rejected.write) ?? [];
   return attempts.some((other) => other.outcome.kind !== 'not-applied' && other.value === rejected.value);
@@ -88,7 +87,7 @@ function countDeletions(key: KeyHistory, known: KnownVersions, violations: Viola
   const rejected = known.writes.filter((w) => w.action === 'delete' && w.outcome.kind === 'not-applied');
   const atMs = Math.max(...unexplained.values());
   const dots = [...unexplained.keys()].join(', ');
-  const message = `the deletions ${dots} were stored, but no delete was answered with their dots and only ${possible} are of unknown outcome: one that was reported as not applied happened (${rejected.length === 0 ? 'none was even sent' : attemptsText(rejected)})`;
+  const message = `the deletions ${dots} were stored, but no delete returned their dots and only ${possible} have an unknown outcome, so a delete reported as not applied took effect (${rejected.length === 0 ? 'no such delete was sent' : attemptsText(rejected)})`;
   violations.push(violationOf(name, key, rejected, atMs, message));
 }
 

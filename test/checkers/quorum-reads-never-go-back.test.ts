@@ -10,24 +10,24 @@ function violations(history: HandMadeHistory): readonly string[] {
 const v1 = { dot: 'a1', value: 'v1' };
 const v2 = { dot: 'b1', clock: 'a1', value: 'v2' };
 
-test('reads that go forward', () => {
+test('accepts monotonic reads', () => {
   const history = new HandMadeHistory().read(0, 1, '', []).read(2, 3, 'a1', [v1]).read(4, 5, 'a1 b1', [v2]);
   expect(violations(history)).toEqual([]);
 });
 
-test('a read that goes back', () => {
+test('reports a read that goes back in time', () => {
   expect(violations(new HandMadeHistory().read(0, 5, 'a1', [v1]).read(6, 7, '', []))).toEqual([
-    'read 1 by reader through n1 (QUORUM, 0 ms - 5 ms) knew 1/1/1, but ' +
-      'read 2 by reader through n1 (QUORUM, 6 ms - 7 ms), which began later, does not',
+    'read 1 by reader through n1 (QUORUM, 0 ms - 5 ms) saw 1/1/1, but ' +
+      'read 2 by reader through n1 (QUORUM, 6 ms - 7 ms), which started later, did not',
   ]);
 });
 
-test('a read at the instant of the answer comes later, one that overlaps does not', () => {
+test('orders a read that starts at the instant of a response, but not an overlapping read', () => {
   expect(violations(new HandMadeHistory().read(0, 5, 'a1', [v1]).read(5, 7, '', []))).toHaveLength(1);
   expect(violations(new HandMadeHistory().read(0, 5, 'a1', [v1]).read(4, 7, '', []))).toEqual([]);
 });
 
-test('a read below the quorum may go back, and is no floor', () => {
+test('a read below a quorum may go back, and does not constrain later reads', () => {
   const one = { level: 'one' } as const;
   expect(violations(new HandMadeHistory().read(0, 5, 'a1', [v1]).read(6, 7, '', [], one))).toEqual([]);
   expect(
@@ -46,7 +46,7 @@ test('TWO is a quorum of three', () => {
   ).toEqual([]);
 });
 
-test('a read knows what a quorum acknowledged before', () => {
+test('a read must see an earlier quorum write', () => {
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a1').read(6, 7, '', []))).toHaveLength(1);
   const one = { level: 'one' } as const;
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a1', one).read(6, 7, '', []))).toEqual([]);
@@ -58,26 +58,26 @@ test('a read knows what a quorum acknowledged before', () => {
   ).toHaveLength(1);
 });
 
-test('a single dot is known by itself', () => {
+test('an individual dot does not imply earlier dots', () => {
   const write = { outcome: done('a2', seen('', 'a2')) };
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a2', write).read(6, 7, 'a1', []))).toHaveLength(1);
   expect(violations(new HandMadeHistory().put('v1', 0, 5, 'a2', write).read(6, 7, 'a2', []))).toEqual([]);
 });
 
-test('what was known to be superseded is not shown again', () => {
+test('reports a superseded version that is read again', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', { level: 'one' })
     .read(6, 7, 'a1 b1', [v2])
     .read(8, 9, 'a1 b1', [v1, v2]);
-  expect(violations(history)).toEqual([expect.stringContaining('and that it was superseded')]);
+  expect(violations(history)).toEqual([expect.stringContaining('was superseded, but')]);
 });
 
-test('what had expired for one reader may be shown to another', () => {
+test('a value that expired for one reader may be live for another', () => {
   const mortal = { dot: 'a1', value: 'v1', expiresAt: 50 };
   expect(violations(new HandMadeHistory().read(6, 7, 'a1', []).read(8, 9, 'a1', [mortal]))).toEqual([]);
 });
 
-test('a twin may hide a retry', () => {
+test('a read may show either attempt of a retried write', () => {
   const id = { write: 1, requestId: 'aa' };
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'b1', id)
@@ -87,7 +87,7 @@ test('a twin may hide a retry', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('a disk that was lost between the two excuses a quorum, and not ALL', () => {
+test('a disk lost between two reads excuses QUORUM but not ALL', () => {
   const lost = (level: 'quorum' | 'all', atMs: number): HandMadeHistory =>
     new HandMadeHistory()
       .read(0, 5, 'a1', [v1], { level })
@@ -99,7 +99,7 @@ test('a disk that was lost between the two excuses a quorum, and not ALL', () =>
   expect(violations(lost('quorum', 8))).toHaveLength(1);
 });
 
-test('power takes only what was not fsynced', () => {
+test('a power failure excuses only unsynced writes', () => {
   const history = (durability: 'buffered' | 'sync-quorum', synced: number): HandMadeHistory =>
     new HandMadeHistory()
       .put('v1', 0, 2, 'a1', { durability, outcome: done('a1', seen('a1'), { synced }) })
@@ -109,7 +109,7 @@ test('power takes only what was not fsynced', () => {
   expect(violations(history('sync-quorum', 2))).toHaveLength(1);
 });
 
-test('rotten records on one replica excuse nothing that a quorum acknowledged', () => {
+test('corruption on one replica does not excuse a quorum write', () => {
   const history = new HandMadeHistory().put('v1', 0, 2, 'a1').read(6, 7, '', []).loss('n2', 5, 'records');
   expect(violations(history)).toHaveLength(1);
 });

@@ -1,21 +1,18 @@
 /**
- * Promise 4 (docs/concepts/consistency.md): two QUORUM reads, one after the other, never go back; and a read that asks R replicas
- * after W acknowledged a write, R + W > N, knows that write.
+ * Guarantee 4 (docs/concepts/consistency.md): consecutive QUORUM reads never go back in time, and a read of R replicas sees an
+ * earlier write acknowledged by W replicas if R + W > N.
  *
- * Every dot that the first read's context covers is covered by the second's, because a read at a quorum or more repairs
- * before it answers, so that as many replicas as its level names hold what it shows. And what the first read
- * knew to be superseded the second does not show. A read below the quorum may be the second of the two where the numbers add
- * up (ONE after ALL), but never the first: it repairs nothing.
+ * A read at a quorum or higher repairs before it responds, so as many replicas as its level requires hold its result. The second
+ * read's context must therefore cover the first's, and it must not return a version that the first saw superseded. A read below a
+ * quorum can be the second read (ONE after ALL), but never the first, because it repairs nothing.
  *
- * Relaxed for disks that were lost between the beginning of the first and the end of the second: of the copies that the
- * first stands for only those count that are left (`copies-left.ts`). What a read repaired counts as fsynced only where every
- * write of the key was SYNC_QUORUM: that the bucket is not a buffered one, for which repairs are not fsynced
- * either, is assumed then.
+ * If disks are lost between the start of the first read and the end of the second, only the remaining copies count
+ * (`copies-left.ts`). Read repairs count as fsynced only if every write to the key used SYNC_QUORUM, in which case the bucket is
+ * assumed not to be buffered. A tombstone may be forgotten once it can be collected (`collected.ts`), but the values that it
+ * deleted must stay deleted.
  *
- * A tombstone that may be collected by then need not be known any more (`collected.ts`); what it hid must stay hidden.
- *
- * Not checked: reads of clients that overlap, for which no order is promised; single dots that an answer's context has
- * beyond the write itself; whether what was hidden had expired (clocks of nodes differ).
+ * Not checked: overlapping reads, individual dots in a response's context other than the write itself, and whether a hidden value
+ * had really expired, because clocks differ.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -44,7 +41,7 @@ export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readon
   }
   for (const write of known.doneWrites) {
     const { dot, acked, context } = write.outcome;
-    // What hints alone hold nobody can read yet.
+    // A write that exists only in hints is not readable yet.
     if (acked === 0 || dot === undefined) continue;
     sources.push({ attempt: write, copies: copiesOf(key, write), clock: context.clock, dots: [dot] });
   }
@@ -52,14 +49,14 @@ export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readon
     const missing = floor.missingIn(withCollected(key, read.outcome.context, read.returnedMs));
     if (missing === undefined) return;
     const { dot, source } = missing;
-    const message = `${attemptText(source)} knew ${dot}, but ${attemptText(read)}, which began later, does not`;
+    const message = `${attemptText(source)} saw ${dot}, but ${attemptText(read)}, which started later, did not`;
     violations.push(violationOf(name, key, [source, read], read.returnedMs, message));
   });
   shownAgain(key, run, known, repairing, allSynced, violations);
   return violations;
 }
 
-/** Versions that a read knew, did not show, and a later read shows. */
+/** Finds versions that one read saw superseded and a later read returned. */
 function shownAgain(
   key: KeyHistory,
   run: RunHistory,
@@ -79,7 +76,7 @@ function shownAgain(
   }
   for (const [dot, later] of lastShown) {
     const version = known.byDot.get(dot);
-    // What may read as nothing is hidden for other reasons, and so are retries behind their twin.
+    // Deletions, expired values and duplicates of a retried write can be hidden without being superseded.
     if (version === undefined || version.mayBeHidden) continue;
     if (version.write !== undefined && (known.attemptsOf.get(version.write)?.length ?? 0) > 1) continue;
     for (const read of repairing) {
@@ -90,7 +87,7 @@ function shownAgain(
       const copies = { acked, synced: allSynced ? acked : 0 };
       const left = copiesLeft(losses, replicas, copies, read.invokedMs, later.returnedMs);
       if (left + responsesOf(later.level, replicas) <= replicas) continue;
-      const message = `${attemptText(read)} knew ${dot} and that it was superseded, but ${attemptText(later)}, which began later, shows it`;
+      const message = `${attemptText(read)} saw that ${dot} was superseded, but ${attemptText(later)}, which started later, shows it`;
       violations.push(violationOf(name, key, [read, later], later.returnedMs, message));
       break;
     }

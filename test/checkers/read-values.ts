@@ -1,9 +1,7 @@
 /**
- * What is read was written: a value in an answer, on a disk or at rest was put under that very key, by an attempt that had
- * begun by then. No key ever shows the value of another (the binding of contexts and records to their key;
- * semantics, "The record"), and no value comes out of nowhere or from the future.
+ * Checks that every value in a response or on a disk was written to that same key, by an attempt that had already started.
  *
- * Not checked: what has no value; that the attempt was not reported as not applied (`not-applied-never-read`).
+ * Not checked: deletions, and whether the attempt was reported as not applied (`not-applied-never-read`).
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -31,7 +29,7 @@ export function readValues(key: KeyHistory, run: RunHistory): readonly Violation
     reported.add(value);
     const from =
       writer === undefined
-        ? 'nobody ever wrote it'
+        ? 'it was never written'
         : isOwn
           ? `it was written only later, by ${attemptText(writer)}`
           : `it belongs to ${writer.bucket}/${writer.key}, where ${attemptText(writer)} wrote it`;
@@ -44,12 +42,12 @@ export function readValues(key: KeyHistory, run: RunHistory): readonly Violation
   }
   for (const { value, atMs, node } of key.witnessed) look(value, atMs, () => `${node} stored at ${atMs} ms`);
   for (const { versions, node } of key.replicas) {
-    for (const { value } of versions) look(value, run.endedMs, () => `${node} holds at rest`);
+    for (const { value } of versions) look(value, run.endedMs, () => `${node} ends up with`);
   }
   return violations;
 }
 
-/** The first attempt that wrote each value, in the whole run. */
+/** Maps each value in the run to the first attempt that wrote it. */
 function writersOf(run: RunHistory): ReadonlyMap<string, WriteAttempt> {
   let writers = byRun.get(run);
   if (writers !== undefined) return writers;

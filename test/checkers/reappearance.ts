@@ -1,12 +1,11 @@
 /**
- * What an acknowledged write superseded and is shown nevertheless: the mechanism behind `superseded-stays-superseded` and
- * `deleted-stays-deleted`.
+ * Finds superseded versions that reappear, for `superseded-stays-superseded` and `deleted-stays-deleted`.
  *
- * A read that began after the acknowledgement, and asked so many replicas that it met one that acknowledged (later-reads.ts),
- * must not show what the write had seen. At rest nothing of it may be left on any home, whatever the level of the write:
- * one surviving copy is enough, because replicas exchange whole records. The same is demanded there of the twins of what was
- * superseded, which are other attempts at the same request, if the replica that had seen the superseded one has run ever since. In buckets where the last write wins the same
- * holds: a write is later than all that it has seen (ADR 4).
+ * A read that starts after a write's acknowledgment and intersects its replicas (later-reads.ts) must not return a version that the
+ * write had seen. At the end of the run, no replica may hold such a version, whatever the write's level. One surviving copy of the
+ * write is enough, because replicas exchange whole records. Duplicates of a superseded request must be gone too, if the replica
+ * that saw the superseded attempt has not restarted since. The same rules apply under last-write-wins, where a write is later than
+ * everything it has seen (ADR 4).
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -57,7 +56,7 @@ export function reappearances(
     left.raise(clock, attempt);
     for (const dot of dots) left.addDot(dot, attempt);
   }
-  // Homes that hold the same are looked at once.
+  // Check identical replicas only once.
   const nodes = new Map<string, { readonly nodes: string[]; readonly versions: readonly SeenVersion[] }>();
   for (const { node, record, versions } of key.replicas) {
     const same = nodes.get(record ?? '');
@@ -69,8 +68,8 @@ export function reappearances(
       for (const dot of [version.dot, ...rememberedDuplicates(version, key, run)]) {
         const write = left.sourceOf(dot, partsOf(dot));
         if (write === undefined) continue;
-        const what = dot === version.dot ? 'it' : `its twin ${version.dot}`;
-        const message = `${attemptText(write)} superseded ${dot}${valueText(version.value)}, but ${holders.join(', ')} hold ${what} at rest`;
+        const what = dot === version.dot ? 'it' : `its duplicate ${version.dot}`;
+        const message = `${attemptText(write)} superseded ${dot}${valueText(version.value)}, but ${holders.join(', ')} hold ${what} at the end`;
         violations.push(violationOf(checker, key, [write], run.endedMs, message));
         break;
       }
@@ -79,7 +78,7 @@ export function reappearances(
   return violations;
 }
 
-/** Other attempts at the version's request that had seen the same, and that some replica remembers. */
+/** Returns other attempts of the version's request that have the same clock and that a replica still remembers. */
 function rememberedDuplicates(
   { dot, clock }: SeenVersion,
   { witnessed, conflictPolicy, homes: replicas }: KeyHistory,
@@ -87,7 +86,7 @@ function rememberedDuplicates(
 ): readonly DotName[] {
   const requestId = witnessed.find((version) => version.dot === dot)?.requestId;
   if (requestId === undefined || startedMs === undefined || conflictPolicy !== 'siblings') return [];
-  // A home that remembers no attempts keeps one of them, and gives it back to the others.
+  // A replica that doesn't remember attempts keeps one of them and copies it back to its peers.
   if (!replicas.every((replica) => startedMs.has(replica))) return [];
   const duplicates = witnessed.filter(
     (other) =>

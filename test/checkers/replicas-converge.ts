@@ -1,16 +1,12 @@
 /**
- * Invariant 4 of the design: replicas end byte-identical. At rest all homes of a key hold the same bytes, none of them
- * damaged, and the final reads of a key agree.
+ * Checks convergence: at the end of the run, all replicas of a key hold identical, uncorrupted bytes, and the final reads agree. A
+ * tombstone that is old enough for anti-entropy to ignore counts as absent, because only some replicas may have collected it.
  *
- * A tombstone so old that replicas leave it out when they compare what they hold is as good as nothing: one home may have
- * collected it, and another not yet.
+ * Final reads that start after a read at ALL must return the same versions, with two exceptions. A write with an unknown outcome
+ * may arrive late and supersede other versions, and a value may expire.
  *
- * Final reads that began after one at ALL must show the same versions, because all homes were equal by then. What is left open is
- * a write of unknown outcome that arrives late: a version that no finished write made may appear, and what it
- * superseded be gone; and a value whose lifetime ended may be gone.
- *
- * Not checked: that repair falls silent, which is `resources-at-rest`; how long convergence took. Where nobody could look at
- * the disks only the reads are compared.
+ * Not checked: that repair stops (`resources-at-rest`), and how long convergence takes. If the disks can't be inspected, only the
+ * reads are compared.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -30,7 +26,7 @@ export function replicasConverge(key: KeyHistory, run: RunHistory): readonly Vio
   }
   const corrupt = holders.get('damaged');
   if (corrupt !== undefined) {
-    const message = `the record is still damaged on ${corrupt.join(', ')} at rest: nothing repaired it`;
+    const message = `the record is still corrupt on ${corrupt.join(', ')} at the end`;
     violations.push(violationOf(name, key, [], run.endedMs, message));
     holders.delete('damaged');
   }
@@ -38,7 +34,7 @@ export function replicasConverge(key: KeyHistory, run: RunHistory): readonly Vio
     const parts = [...holders].map(
       ([record, nodes]) => `${nodes.join(', ')}: ${describe(key, nodes[0] as string, record)}`,
     );
-    const message = `the homes differ at rest: ${parts.join('; ')}`;
+    const message = `the replicas differ at the end: ${parts.join('; ')}`;
     violations.push(violationOf(name, key, [], run.endedMs, message));
   }
   const known = knownVersions(key);
@@ -74,7 +70,7 @@ function differenceOf(known: KnownVersions, first: DoneRead, second: DoneRead): 
     arrived = true;
     if (done.has(dot) && !mayHide(known, dot)) return `${dot} is shown only by the second`;
   }
-  // Absent before and after a deletion that nobody sees.
+  // An unobserved deletion may explain why the key is absent.
   if (arrived || (after.size === 0 && known.unseen.length > 0)) return undefined;
   for (const dot of before)
     if (!after.has(dot) && !mayHide(known, dot)) return `${dot} is shown only by the first`;

@@ -17,23 +17,23 @@ function retried(): HandMadeHistory {
   return new HandMadeHistory().put('v1', 0, 5, undefined, id).put('v1', 6, 9, 'b1', id);
 }
 
-test('one version of a request', () => {
+test('accepts one version of a request', () => {
   expect(
     violations(retried().read(10, 11, 'a1 b1', duplicates.slice(0, 1)).rest('a1 b1', duplicates.slice(0, 1))),
   ).toEqual([]);
 });
 
-test('a reader is shown both', () => {
+test('reports a read that returns two versions of a request', () => {
   expect(violations(retried().read(10, 11, 'a1 b1', duplicates))).toEqual([
     'put 1, put 2 are one request, but read 3 by reader through n1 (QUORUM, 10 ms - 11 ms) shows it twice, as 1/1/1 and 2/1/1',
   ]);
 });
 
-test('a record may hold both', () => {
+test('a stored record may hold two versions of a request', () => {
   expect(violations(retried().rest('a1 b1', duplicates))).toEqual([]);
 });
 
-test('what is not one request may be there twice', () => {
+test('separate requests may both appear', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 6, 9, 'b1', { causality: 'add-sibling' });
@@ -47,7 +47,7 @@ test('what is not one request may be there twice', () => {
   ).toEqual([]);
 });
 
-test('deletions are told by what an observer saw', () => {
+test('identifies deletions by the request IDs on disk', () => {
   const request = { ...id, context: seen('c1') };
   const history = new HandMadeHistory()
     .delete(0, 5, undefined, request)

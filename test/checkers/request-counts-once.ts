@@ -1,10 +1,9 @@
 /**
- * A write that is retried with one request id counts once (docs/develop/retries.md).
+ * Checks that a write retried with the same request ID is applied once (docs/develop/retries.md). No response may contain two
+ * versions of one request (docs/internals/causality.md, "Request ids"). A record may hold several, because the next write with a
+ * context supersedes them all.
  *
- * No answer shows two versions of one request (docs/internals/causality.md, "Request ids"). A record may hold several, because the
- * next write with a context supersedes all of them.
- *
- * Not checked: touches without an observer of the disks, because their value is that of another write.
+ * Not checked: touches, unless there is a disk observer, because they carry another write's value.
  */
 
 import { attemptsText, attemptText, violationOf } from './attempt-text.ts';
@@ -25,7 +24,7 @@ export function requestCountsOnce(key: KeyHistory): readonly Violation[] {
   return violations;
 }
 
-/** Versions of one logical write with a request id, where there are several. */
+/** Finds the requests that appear more than once in a read. */
 function requestsShownTwice(
   known: KnownVersions,
   versions: readonly SeenVersion[],

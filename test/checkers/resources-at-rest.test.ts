@@ -21,25 +21,25 @@ function messages(gauges: Readonly<Record<string, number>>): readonly string[] {
   ).map(({ message }) => message);
 }
 
-test('nodes at rest', () => {
+test('accepts idle nodes', () => {
   expect(messages(resting)).toEqual([]);
 });
 
-test('each resource that is not back is named', () => {
+test('names each leaked resource', () => {
   expect(messages({ ...resting, requests_in_flight: 1, hint_bytes: 90 })).toEqual([
-    'n2 still has 1 requests in flight at rest',
-    'n2 still has 90 bytes of hints at rest',
+    'n2 still has 1 requests in flight when idle',
+    'n2 still has 90 bytes of hints when idle',
   ]);
   expect(messages({ ...resting, repairs_pending: 2 })).toHaveLength(1);
-  expect(messages({ ...resting, timers_pending: 2 })).toEqual(['n2 still has 2 timers of requests at rest']);
+  expect(messages({ ...resting, timers_pending: 2 })).toEqual(['n2 still has 2 request timers when idle']);
 });
 
-test('a negative count is a leak the other way', () => {
+test('reports a negative gauge', () => {
   expect(messages({ ...resting, request_bytes_in_flight: -8 })).toHaveLength(1);
 });
 
-test('what cannot be seen cannot be checked', () => {
+test('reports missing gauges', () => {
   const { repairs_pending: _, ...less } = resting;
-  expect(messages(less)).toEqual(['n2 does not show repairs_pending at rest']);
-  expect(messages({})).toEqual(['n2 shows nothing of itself at rest: it is not running']);
+  expect(messages(less)).toEqual(['n2 does not report repairs_pending']);
+  expect(messages({})).toEqual(['n2 reports no gauges because it is not running']);
 });

@@ -1,41 +1,37 @@
 /**
- * Resources come back to rest: once clients are done, faults are over and replicas agree, no node has anything under way or
- * owes anybody anything. It is how a leak shows, and how "repair reaches zero and remains there" (semantics, invariant 4) is
- * told: no requests or their bytes in flight, no calls to peers, no repairs that wait, no hints, no timers that
- * a request left behind.
+ * Detects leaks and endless repair. Once the clients are done and the replicas have converged, no node may have requests or peer
+ * calls in flight, or pending repairs, hints or request timers.
  *
- * The input is what a node shows of itself (`snapshot.gauges` of src/node/node-view.ts). A gauge that is missing is a
- * violation, for what cannot be seen cannot be checked.
+ * The input is `snapshot.gauges` from src/node/node-view.ts. A missing gauge is a violation, because it can't be checked.
  *
- * Not checked: gauges that count up (`damaged_reads`), connections, which clients may keep open, and the store of epochs.
+ * Not checked: cumulative gauges such as `damaged_reads`, connections (which clients may keep open), and the epoch store.
  */
 
 import type { Violation } from './history.ts';
 
-/** One node when all has come to rest. */
 export interface RestingNode {
   readonly node: string;
-  /** By name. Empty where the node is not running. */
+  /** Empty if the node is not running. */
   readonly gauges: Readonly<Record<string, number>>;
 }
 
-/** Each must be there, and 0. */
+/** Gauges that must exist and be 0. */
 const mustBeZero: readonly (readonly [gauge: string, what: string])[] = [
   ['requests_in_flight', 'requests in flight'],
   ['request_bytes_in_flight', 'bytes of requests in flight'],
   ['peer_calls_in_flight', 'calls to peers in flight'],
-  ['repairs_pending', 'repairs that wait'],
+  ['repairs_pending', 'pending repairs'],
   ['hint_bytes', 'bytes of hints'],
 ];
 
-/** Must be 0 where somebody counts them. */
+/** Gauges that must be 0 if they exist. */
 const zeroIfThere: readonly (readonly [gauge: string, what: string])[] = [
-  ['keys_pending', 'keys with a write on its way to the disk'],
+  ['keys_pending', 'keys with a pending disk write'],
   ['hints_pending', 'hints'],
-  ['timers_pending', 'timers of requests'],
+  ['timers_pending', 'request timers'],
 ];
 
-/** `atMs`: when the nodes were looked at, for the trace. */
+/** `atMs` is when the gauges were sampled. */
 export function resourcesAtRest(nodes: readonly RestingNode[], atMs = 0): readonly Violation[] {
   const violations: Violation[] = [];
   const report = (message: string): void => {
@@ -43,17 +39,17 @@ export function resourcesAtRest(nodes: readonly RestingNode[], atMs = 0): readon
   };
   for (const { node, gauges } of nodes) {
     if (Object.keys(gauges).length === 0) {
-      report(`${node} shows nothing of itself at rest: it is not running`);
+      report(`${node} reports no gauges because it is not running`);
       continue;
     }
     for (const [gauge, what] of mustBeZero) {
       const value = gauges[gauge];
-      if (value === undefined) report(`${node} does not show ${gauge} at rest`);
-      else if (value !== 0) report(`${node} still has ${value} ${what} at rest`);
+      if (value === undefined) report(`${node} does not report ${gauge}`);
+      else if (value !== 0) report(`${node} still has ${value} ${what} when idle`);
     }
     for (const [gauge, what] of zeroIfThere) {
       const value = gauges[gauge] ?? 0;
-      if (value !== 0) report(`${node} still has ${value} ${what} at rest`);
+      if (value !== 0) report(`${node} still has ${value} ${what} when idle`);
     }
   }
   return violations;

@@ -1,17 +1,17 @@
 /**
- * Counters of linearizable keys (docs/develop/linearizable.md): a counter holds, of each client, the total of the last call that counted. That is the last
- * one that was answered, or a later one without an answer. Messages that come again, however late, change nothing.
+ * Checks linearizable counters (docs/develop/linearizable.md). For each client, a counter includes the total from its last
+ * successful call, or from a later call that got no response. Duplicate messages have no effect, however late they arrive.
  *
- * The clients are those of test/workload/profiles/counter-profile.ts.
+ * The clients are in test/workload/profiles/counter-profile.ts.
  */
 
 import type { Violation } from './history.ts';
 
-/** One call, with all attempts at it. Those of a client are in the order in which it made them. */
+/** One call, including its retries. Each client's calls are listed in order. */
 export interface TotalCall {
   readonly bucket: string;
   readonly key: string;
-  /** Names the client's row. */
+  /** Identifies the client's row in the counter. */
   readonly writer: string;
   readonly total: number;
   outcome: 'counted' | 'not-applied' | 'unknown';
@@ -33,6 +33,6 @@ export function runningTotals(
   if (sums.has(value)) return [];
   const possible = [...sums].sort((a, b) => a - b);
   const shown = possible.length > 4 ? `${possible[0]} to ${possible.at(-1)}` : possible.join(', ');
-  const message = `the counter is ${value}, and the totals of its clients give ${shown}`;
+  const message = `the counter is ${value}, but the totals of its clients add up to ${shown}`;
   return [{ checker: 'running-totals', message, bucket, key, attempts: [], atMs }];
 }

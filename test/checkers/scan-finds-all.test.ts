@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { HandMadeHistory } from './hand-made-history.ts';
 import { RowsOnce, scanFindsAll } from './scan-finds-all.ts';
 
-/** What a scan from 100 ms to 200 ms breaks that does not have the key. */
+/** Counts the violations of a scan from 100 ms to 200 ms that omits the key. */
 function missing(history: HandMadeHistory): number {
   const scan = {
     client: 's1',
@@ -14,7 +14,7 @@ function missing(history: HandMadeHistory): number {
   return scanFindsAll(history.run(), [scan]).length;
 }
 
-test('what was acknowledged before the scan has to be a row, unless somebody may have deleted it', () => {
+test('a scan must return an acknowledged key unless it may have been deleted', () => {
   const put = (): HandMadeHistory => new HandMadeHistory().put('v1', 0, 5, 'a1');
   expect(missing(put())).toBe(1);
   expect(missing(put().put('v2', 110, 120, 'b1'))).toBe(1);
@@ -24,7 +24,7 @@ test('what was acknowledged before the scan has to be a row, unless somebody may
   expect(missing(new HandMadeHistory().put('v1', 90, 105, 'a1'))).toBe(0);
 });
 
-test('a write at ONE may be missing at QUORUM, and so may one whose disks were lost', () => {
+test('a quorum scan may miss a write at ONE or a write whose disks were lost', () => {
   const outcome = {
     kind: 'done',
     dot: '1/1/1',
@@ -40,19 +40,19 @@ test('a write at ONE may be missing at QUORUM, and so may one whose disks were l
   expect(missing(new HandMadeHistory().put('v1', 0, 5, 'a1').loss('n1', 50, 'everything'))).toBe(0);
 });
 
-test('a write that is sent again after its deletion was done before', () => {
+test('a retry after a deletion counts from its first attempt', () => {
   const again = { write: 1 };
   expect(missing(new HandMadeHistory().put('v1', 0, 5, 'a1').put('v1', 20, 25, 'a1', again))).toBe(1);
   const deleted = new HandMadeHistory().put('v1', 0, 5, 'a1').delete(10, 15, 'b1');
   expect(missing(deleted.put('v1', 20, 25, 'a1', again))).toBe(0);
 });
 
-test('where the last write wins, a deletion of any time may have won', () => {
+test('under last-write-wins, a deletion at any time may have won', () => {
   const lww = new HandMadeHistory({ bucket: 'lww', conflictPolicy: 'last-write-wins' });
   expect(missing(lww.delete(0, 2, 'b1').put('v1', 10, 15, 'a1'))).toBe(0);
 });
 
-test('a scan of a group has to have its keys, in order, and no others', () => {
+test('a group scan must return exactly the keys of the group, in order', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1');
   const scan = {
     client: 's1',
@@ -67,7 +67,7 @@ test('a scan of a group has to have its keys, in order, and no others', () => {
   expect(rows.violations).toMatchObject([{ key: 'g:c' }]);
 });
 
-test('a row that comes twice is told of', () => {
+test('reports a duplicate row', () => {
   const rows = new RowsOnce();
   const key = { bucket: 'default', key: 'k' };
   rows.add('s1', key, 1);

@@ -1,12 +1,12 @@
 /**
- * What a scan promises (docs/develop/scans.md, "Guarantees"): a key that had a value before the scan began, written at a level that meets the
- * scan's, and that nobody has deleted meanwhile, is a row, once. The rows of a group come in order, or in descending order if that was asked for. Rows are written into the history as reads at QUORUM, so the other checkers
- * look at what they say.
+ * Checks the scan guarantees (docs/develop/scans.md, "Guarantees"). A scan returns a key exactly once if the key was written before
+ * the scan at an intersecting level and was not deleted. The rows of a group arrive in the requested order. Rows are recorded as
+ * QUORUM reads, so the other checkers verify their contents.
  *
- * A key may be missing where any attempt might have deleted the value: a deletion, or a lifetime, that was not over for certain when the value was
- * written. Where the last write wins, any of them at any time, because clocks differ.
+ * A key may be missing if a delete or a write with a TTL had not definitely finished when the value was written. Under
+ * last-write-wins, any such attempt counts regardless of its time, because clocks differ.
  *
- * Not checked: keys whose values merge by themselves.
+ * Not checked: CRDT keys.
  */
 
 import { groupOfText } from '../workload/key-text.ts';
@@ -15,18 +15,18 @@ import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from './copies-le
 import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
 
-/** A scan at QUORUM that came to its end. */
+/** A completed scan at QUORUM. */
 export interface FinishedScan {
   readonly client: string;
   readonly bucket: string;
   readonly startedMs: number;
   readonly endedMs: number;
   readonly found: ReadonlySet<string>;
-  /** The scan was of this group. `undefined`: of the whole bucket. */
+  /** The scanned group, or `undefined` for the whole bucket. */
   readonly group?: string | undefined;
 }
 
-/** Whether the key, as histories write it, was to be found. */
+/** Returns true if the key is within the scan's range. */
 export function isScanned(
   { bucket, group }: Pick<FinishedScan, 'bucket' | 'group'>,
   key: { readonly bucket: string; readonly key: string },
@@ -44,13 +44,13 @@ export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): r
         const write = promisedWrite(key, run, scan);
         if (write === undefined) return [];
         const { client, startedMs, endedMs } = scan;
-        const message = `${attemptText(write)} is no row of the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
+        const message = `${attemptText(write)} is missing from the scan by ${client} from ${startedMs} ms to ${endedMs} ms`;
         return [violationOf(name, key, [write], endedMs, message)];
       }),
   );
 }
 
-/** A write for which the key has to be a row. */
+/** Returns a write that requires the scan to return the key. */
 function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
   const replicas = key.homes.length;
@@ -64,7 +64,7 @@ function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): Do
   return doneWrites.find((write) => {
     const { dot } = write.outcome;
     if (write.action !== 'put' || write.returnedMs > scan.startedMs || dot === undefined) return false;
-    // An answer to a repeated write is about the version that an earlier attempt made.
+    // The response to a retry describes the version that an earlier attempt created.
     const attempts = writes.filter((other) => other.write === write.write);
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
     if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => mayEnd(key, other, begunMs)))
@@ -74,13 +74,13 @@ function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): Do
   });
 }
 
-/** Whether a value whose first attempt began then may be gone because of the other attempt. */
+/** Returns true if `other` may have removed a value whose first attempt started at `begunMs`. */
 function mayEnd({ conflictPolicy }: KeyHistory, other: WriteAttempt, begunMs: number): boolean {
   if (conflictPolicy === 'last-write-wins') return true;
   return other.outcome.kind !== 'done' || other.returnedMs >= begunMs;
 }
 
-/** Rows that came again, though the scan went on behind them each time, and rows of a group that came in the wrong order. */
+/** Detects duplicate rows in a resumed scan, and rows of a group that are out of order. */
 export class RowsOnce {
   readonly violations: Violation[] = [];
   readonly #found = new Set<string>();
@@ -88,7 +88,7 @@ export class RowsOnce {
   readonly #group: string | undefined;
   #last: string | undefined;
 
-  /** `group`: all rows are of this one. */
+  /** If `group` is set, all rows belong to that group. */
   constructor({
     group,
     reverse = false,
@@ -107,11 +107,11 @@ export class RowsOnce {
     atMs: number,
   ): void {
     if (this.#found.has(key)) {
-      const message = `a scan by ${client} has this row twice`;
+      const message = `a scan by ${client} returned this row twice`;
       this.violations.push({ checker: name, message, bucket, key, attempts: [], atMs });
     }
     if (this.#group !== undefined && this.#last !== undefined && key > this.#last === this.#reverse) {
-      const message = `a scan by ${client} has this row behind ${this.#last}`;
+      const message = `a scan by ${client} returned this row after ${this.#last}`;
       this.violations.push({ checker: name, message, bucket, key, attempts: [], atMs });
     }
     this.#last = key;

@@ -1,16 +1,13 @@
 /**
- * Session guarantees (docs/concepts/consistency.md, "Sessions"): a read with `min_context` never returns an older state, at
- * any level and through any node, whatever failed meanwhile. And what makes them work: the answer to a write covers the write
- * itself and what its writer had seen.
+ * Checks session guarantees (docs/concepts/consistency.md, "Sessions"). A read with `min_context` never returns an older state, at
+ * any level or through any node. The response to a write covers the write and everything that the writer had seen.
  *
- * Nothing excuses a violation, not even a lost disk: a node that does not find what was asked for says
- * CONTEXT_NOT_REACHED.
+ * This holds even after disk loss, because a node that can't reach the requested state must return CONTEXT_NOT_REACHED.
  *
- * Of single dots of one actor an answer keeps the latest, which is the write itself: its writer has gone on from the earlier one
- * (`contextAfterWrite` in src/core/causality/record.ts).
+ * A write's response keeps only the latest individual dot of its actor, which is the write itself (`contextAfterWrite` in
+ * src/core/causality/record.ts).
  *
- * Not checked: single dots of the client's own context in the answer to a replayed write, which is built from what the first
- * attempt left.
+ * Not checked: the client's individual dots in the response to a replayed write, which is built from the first attempt's result.
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
@@ -28,7 +25,7 @@ export function sessionGuarantees(key: KeyHistory): readonly Violation[] {
     if (read.minContext === undefined) continue;
     const missing = missingIn(read.outcome.context, read.minContext, true, undefined);
     if (missing === undefined) continue;
-    const message = `${attemptText(read)} asked for a state that includes ${missing}, and was answered without it`;
+    const message = `${attemptText(read)} asked for a state that includes ${missing}, but the response lacks it`;
     violations.push(violationOf(name, key, [read], read.returnedMs, message));
   }
   for (const write of doneWrites) {
@@ -39,13 +36,13 @@ export function sessionGuarantees(key: KeyHistory): readonly Violation[] {
     const missing = own ?? before;
     if (missing === undefined) continue;
     const what = missing === own ? 'which is the write itself' : 'which its writer had seen';
-    const message = `the answer to ${attemptText(write)} has a context without ${missing}, ${what}`;
+    const message = `the response to ${attemptText(write)} has a context without ${missing}, ${what}`;
     violations.push(violationOf(name, key, [write], write.returnedMs, message));
   }
   return violations;
 }
 
-/** A dot of `wanted` that `context` does not cover, but for single dots that `latest` took the place of. */
+/** Returns a dot of `wanted` that `context` doesn't cover, ignoring individual dots that `latest` replaced. */
 function missingIn(
   context: SeenContext,
   wanted: SeenContext,
@@ -62,7 +59,7 @@ function missingIn(
   );
 }
 
-/** True for an earlier dot of the same actor. */
+/** Returns true if `dot` is an earlier dot of the same actor. */
 function isBefore(dot: DotName, latest: DotName): boolean {
   const a = partsOf(dot);
   const b = partsOf(latest);

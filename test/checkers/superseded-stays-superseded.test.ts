@@ -15,11 +15,11 @@ function replaced(level: 'one' | 'quorum' | 'all' = 'quorum'): HandMadeHistory {
   return new HandMadeHistory().put('v1', 0, 5, 'a1').put('v2', 10, 15, 'b1', { context: seen('a1'), level });
 }
 
-test('only what superseded is read later', () => {
+test('accepts a read of the superseding version', () => {
   expect(violations(replaced().read(20, 21, 'a1 b1', [v2]).rest('a1 b1', [v2]))).toEqual([]);
 });
 
-test('what was superseded is read again', () => {
+test('reports a superseded version that is read again', () => {
   expect(violations(replaced().read(20, 21, 'a1', [v1]))).toEqual([
     'put 2 of "v2" by writer through n1 (QUORUM, 10 ms - 15 ms) superseded 1/1/1 ("v1"), but ' +
       'read 3 by reader through n1 (QUORUM, 20 ms - 21 ms) shows it again',
@@ -27,7 +27,7 @@ test('what was superseded is read again', () => {
   expect(violations(replaced().read(20, 21, 'a1 b1', [v1, v2]))).toHaveLength(1);
 });
 
-test('another attempt at a superseded request is left at rest', () => {
+test('reports a remaining duplicate of a superseded request', () => {
   const attempts = [
     { dot: 'a1', clock: 'd1', value: 'v1' },
     { dot: 'c1', clock: 'd1', value: 'v1' },
@@ -43,33 +43,33 @@ test('another attempt at a superseded request is left at rest', () => {
     return supersededStaysSuperseded(run.keys[0] as KeyHistory, run).map(({ message }) => message);
   };
   expect(atRest('d1', 0)).toEqual([
-    'put 1 of "v2" by writer through n1 (QUORUM, 10 ms - 15 ms) superseded 1/1/1 ("v1"), but n1, n2, n3 hold its twin 3/1/1 at rest',
+    'put 1 of "v2" by writer through n1 (QUORUM, 10 ms - 15 ms) superseded 1/1/1 ("v1"), but n1, n2, n3 hold its duplicate 3/1/1 at the end',
   ]);
   // The replica that had seen the superseded attempt has forgotten it.
   expect(atRest('d1', 5)).toEqual([]);
-  // A home of the last release remembers no attempts, and gives back the one that it kept.
+  // A replica on an earlier release doesn't remember attempts, and copies back the one that it kept.
   expect(atRest('d1', 0, ['n2'])).toEqual([]);
-  // An overwrite that had seen something else is no twin.
+  // An overwrite with a different clock is not a duplicate.
   expect(atRest('e1', 0)).toEqual([]);
 });
 
-test('a read that overlaps the write may show either', () => {
+test('a read that overlaps the write may return either version', () => {
   expect(violations(replaced().read(12, 21, 'a1', [v1]))).toEqual([]);
 });
 
-test('levels whose replicas need not meet promise nothing yet', () => {
+test('ignores levels whose replicas need not intersect', () => {
   expect(violations(replaced().read(20, 21, 'a1', [v1], { level: 'one' }))).toEqual([]);
   expect(violations(replaced('one').read(20, 21, 'a1', [v1]))).toEqual([]);
   expect(violations(replaced('all').read(20, 21, 'a1', [v1], { level: 'one' }))).toHaveLength(1);
 });
 
-test('at rest the level does not matter', () => {
+test('checks the final state at every level', () => {
   expect(violations(replaced('one').rest('a1 b1', [v1, v2]))).toEqual([
-    expect.stringContaining('n1, n2, n3 hold it at rest'),
+    expect.stringContaining('n1, n2, n3 hold it at the end'),
   ]);
 });
 
-test('a blind overwrite supersedes what its answer covers', () => {
+test('a blind overwrite supersedes what its response covers', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, 'a2', { outcome: done('a2', seen('a2')) })
@@ -77,7 +77,7 @@ test('a blind overwrite supersedes what its answer covers', () => {
   expect(violations(history)).toHaveLength(1);
 });
 
-test('the write itself is not what it superseded', () => {
+test('a write does not supersede itself', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, 'a2', { outcome: done('a2', seen('a2')) })
@@ -85,7 +85,7 @@ test('the write itself is not what it superseded', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('a single dot superseded by its dot alone', () => {
+test('an individual dot supersedes only that version', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1', { causality: 'add-sibling' })
     .put('v2', 0, 5, 'a2', { causality: 'add-sibling' })
@@ -94,14 +94,14 @@ test('a single dot superseded by its dot alone', () => {
   expect(violations(history.read(20, 21, 'a2 b1', [{ dot: 'a2', value: 'v2' }]))).toHaveLength(1);
 });
 
-test('with the only copies that superseded gone, what they superseded may be seen', () => {
+test('a superseded version may return if all copies of its successor were lost', () => {
   const history = replaced().loss('n1', 16, 'everything').read(20, 21, 'a1', [v1]);
   expect(violations(history)).toEqual([]);
   expect(violations(replaced().loss('n1', 5, 'everything').read(20, 21, 'a1', [v1]))).toHaveLength(1);
   expect(violations(replaced().loss('n1', 16, 'everything').rest('a1 b1', [v1]))).toHaveLength(1);
 });
 
-test('an unknown outcome supersedes nothing for certain', () => {
+test('a write with an unknown outcome need not supersede anything', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .put('v2', 10, 15, undefined, { context: seen('a1') })
@@ -109,7 +109,7 @@ test('an unknown outcome supersedes nothing for certain', () => {
   expect(violations(history)).toEqual([]);
 });
 
-test('a touch without a named dot does not supersede itself', () => {
+test('a touch without a dot does not supersede itself', () => {
   const history = new HandMadeHistory()
     .put('v1', 0, 5, 'a1')
     .touch(10, 15, undefined, { outcome: done(undefined, seen('a1 b1')) })

@@ -1,11 +1,9 @@
 /**
- * Promise 3 (docs/concepts/consistency.md): what an acknowledged put or touch superseded does not come back. How it is told, and when,
- * says `reappearance.ts`.
+ * Guarantee 3 (docs/concepts/consistency.md): a version superseded by an acknowledged put or touch never returns, and neither do
+ * other attempts of the same request (docs/internals/causality.md, "Request ids"). See `reappearance.ts` for the rules, and
+ * `deleted-stays-deleted` for deletes.
  *
- * What was superseded is a request: no other attempt at it may be left at rest either (docs/internals/causality.md, "Request
- * ids"). Deletes are the business of
- * `deleted-stays-deleted`. Not checked: touches whose answer names no dot and that came without a context; writes of unknown
- * outcome, which may or may not have superseded something; what hints alone acknowledged.
+ * Not checked: touches with neither a context nor a dot, writes with an unknown outcome, and writes acknowledged only by hints.
  */
 
 import type { KeyHistory, RunHistory, Violation } from './history.ts';

@@ -12,19 +12,19 @@ const problems = (updates: readonly UpdateAttempt[], count: number, removed: num
     ({ message }) => message,
   );
 
-test('a removal takes away what was acknowledged before it, and nothing that came after it', () => {
+test('a removal clears earlier additions but not later ones', () => {
   const updates = [attempt('a', 1), attempt(undefined, 3), attempt('b', 5)];
   expect(problems(updates, 2, 1)).toEqual([]);
   for (const removed of [0, 2]) expect(problems(updates, 2, removed)).toHaveLength(1);
 });
 
-test('a replica that was away may bring back an attempt that was repeated, and no more', () => {
+test('a returning replica may bring back only retried attempts', () => {
   const updates = [attempt('a', 1, 2), attempt(undefined, 3), attempt('b', 5)];
   expect(problems(updates, 3, 2)).toEqual([]);
   expect(problems(updates, 3, 3)).toHaveLength(1);
 });
 
-test('an acknowledged addition that is gone is a loss', () => {
+test('reports a lost addition', () => {
   expect(problems([attempt('a', 1), attempt('b', 2), attempt('c', 3)], 2, 2)).toEqual([
     expect.stringContaining('lost: c'),
   ]);

@@ -1,9 +1,9 @@
 /**
- * CRDT values (docs/develop/data-types.md): an acknowledged update is never lost, one that was reported as NOT_APPLIED never counts,
- * and the changes of one update are made together or not at all. An update without retries counts exactly once, and one with retries at most
- * once for each attempt. A removal takes away what was acknowledged before it, and nothing that came after it.
+ * Checks CRDT values (docs/develop/data-types.md). An acknowledged update is never lost, an update reported as NOT_APPLIED never
+ * counts, and each update is atomic. An update counts exactly once without retries, and at most once per attempt with retries. A
+ * removal clears everything acknowledged before it and nothing after it.
  *
- * The clients are those of test/workload/profiles/updater-profile.ts.
+ * The clients are in test/workload/profiles/updater-profile.ts.
  */
 
 import type { Violation } from './history.ts';
@@ -11,9 +11,9 @@ import type { Violation } from './history.ts';
 export interface UpdateAttempt {
   readonly bucket: string;
   readonly key: string;
-  /** What it adds. `undefined`: it removes the counter `removed`. */
+  /** The member to add. If `undefined`, the update removes the counter `removed`. */
   readonly member: string | undefined;
-  /** Of a removal: it affects only what its client has seen, and a counter that has changed since not at all. */
+  /** True if a removal affects only what its client has seen. It then leaves a counter that has since changed intact. */
   readonly hasContext: boolean;
   readonly invokedMs: number;
   returnedMs: number;
@@ -21,7 +21,7 @@ export interface UpdateAttempt {
   outcome: 'done' | 'not-applied' | 'unknown';
 }
 
-/** What the key holds in the end. Absent: nothing. */
+/** The key's final value. */
 export interface Tally {
   readonly count: number;
   readonly up: number;
@@ -46,13 +46,11 @@ export function updatesCount(
   const wrong = [...members].filter(
     (member) => (possible.get(member)?.outcome ?? 'not-applied') === 'not-applied',
   );
-  if (wrong.length > 0) problems.push(`additions count that were not applied: ${wrong.join(', ')}`);
-  if (count !== up) problems.push(`of changes that were made together, ${count} and ${up} count`);
+  if (wrong.length > 0) problems.push(`additions reported as not applied were counted: ${wrong.join(', ')}`);
+  if (count !== up) problems.push(`counters that were updated together differ: ${count} and ${up}`);
   const repeats = [...members].reduce((sum, member) => sum + (possible.get(member)?.attempts ?? 1) - 1, 0);
   if (count < members.size || count > members.size + repeats)
-    problems.push(
-      `the counter is ${count} after ${members.size} additions with ${repeats} repeated attempts`,
-    );
+    problems.push(`the counter is ${count} after ${members.size} additions with ${repeats} retries`);
   problems.push(...removalProblems(updates, members, removed));
   return problems.map((message) => ({ checker: 'updates-count', message, bucket, key, attempts: [], atMs }));
 }
@@ -73,11 +71,11 @@ function removalProblems(
     outcome === 'done' && done.some(({ invokedMs }) => returnedMs < invokedMs);
   const additions = updates.filter(({ member }) => member !== undefined && members.has(member));
   const least = additions.filter(isAfterAll).length;
-  // A removal has seen the attempt that was answered before it, and perhaps none of those that were repeated: a replica that was away has them.
+  // A removal has seen the acknowledged attempt, but a replica that was down may still hold the other attempts.
   const most = additions.reduce(
     (sum, addition) => sum + addition.attempts - (isBeforeOne(addition) ? 1 : 0),
     0,
   );
   if (value >= least && value <= most) return [];
-  return [`the counter that was removed is ${value}, and must be from ${least} to ${most}`];
+  return [`the removed counter is ${value}, but must be from ${least} to ${most}`];
 }

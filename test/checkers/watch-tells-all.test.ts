@@ -12,17 +12,17 @@ function state(seen: number, ...versions: SeenVersion[]): ToldState {
   return { versions, context: { clock: [[1, 1, seen]], dots: [] } };
 }
 
-test('a watcher that heard everything knows what is there, and one that missed a change does not', () => {
+test('detects a watcher that missed a change', () => {
   const watched = new WatchedKeys('w1');
   watched.told(key, state(1, version(1)), 0);
   expect(watched.difference(key, [version(1)])).toBeUndefined();
-  expect(watched.difference(key, [version(2)])).toContain('knows default/k as v1 (1/1/1), and it is v2');
+  expect(watched.difference(key, [version(2)])).toContain('sees default/k as v1 (1/1/1), but it is v2');
   watched.told(key, state(2, version(2)), 0);
   expect(watched.difference(key, [version(2)])).toBeUndefined();
   expect(watched.violations).toEqual([]);
 });
 
-test('what was read and what was told are joined, whichever is newer', () => {
+test('merges reads and events in either order', () => {
   const watched = new WatchedKeys('w1');
   watched.told(key, state(2, version(2)), 0);
   watched.read(key, state(1, version(1)));
@@ -31,7 +31,7 @@ test('what was read and what was told are joined, whichever is newer', () => {
   expect(watched.difference(key, [])).toBeUndefined();
 });
 
-test('of two attempts at one request either may be shown, and a value that is touched is the newer version alone', () => {
+test('accepts either attempt of a request, and keeps only the newer version after a touch', () => {
   const watched = new WatchedKeys('w1');
   const [first, second] = [version(1, 'v'), version(2, 'v')];
   watched.told(key, state(2, first), 0);
@@ -42,7 +42,7 @@ test('of two attempts at one request either may be shown, and a value that is to
   expect(watched.violations).toEqual([]);
 });
 
-test('a gap forgets', () => {
+test('a gap resets the known state', () => {
   const watched = new WatchedKeys('w1');
   watched.told(key, state(2, version(2)), 0);
   watched.gap();
@@ -51,10 +51,10 @@ test('a gap forgets', () => {
   expect(watched.violations).toEqual([]);
 });
 
-test('a state goes back if it lacks a version that nothing superseded, or has one again that was', () => {
+test('detects a lost version and a resurrected version', () => {
   expect(wentBack(state(1, version(1)), state(2, version(2)))).toBeUndefined();
-  expect(wentBack(state(2, version(2)), state(1, version(1)))).toContain('v2 (1/1/2) is gone');
-  expect(wentBack(state(2), state(2, version(1)))).toContain('v1 (1/1/1) is there again');
+  expect(wentBack(state(2, version(2)), state(1, version(1)))).toContain('v2 (1/1/2) is missing');
+  expect(wentBack(state(2), state(2, version(1)))).toContain('v1 (1/1/1) reappeared');
   const watched = new WatchedKeys('w1');
   watched.told(key, state(2, version(2)), 0);
   watched.told(key, state(1, version(1)), 7);

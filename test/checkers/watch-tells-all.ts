@@ -1,19 +1,19 @@
 /**
- * What a watch promises (docs/develop/watches.md, "Guarantees"), kept against what one watcher was told:
+ * Checks one watcher's events against the watch guarantees (docs/develop/watches.md, "Guarantees"):
  *
- * - Every change is in a state that was sent, or there was a gap. So once all replicas are equal, a watcher that has heard everything knows of each
- *   key what is there. After a gap it begins anew: with what it is sent until `synced`, or with what it reads then.
- * - Between two gaps the states of a key are in causal order: no state lacks what an earlier one had, unless it has seen that superseded, and none
- *   has again what an earlier one had seen superseded. A replica whose record was damaged is excused: others restore it from what they hold.
+ * - A watch reports every change or a gap, so once the replicas converge, the watcher knows the state of every key. After a gap, it
+ *   starts over from the events up to `synced` or from its own reads.
+ * - Between gaps, a key's states are in causal order: a version disappears only when superseded, and a superseded version never
+ *   returns. Corrupt records are exempt, because they are restored from other replicas.
  *
- * Not checked: versions with a deadline, because expiry is no change, and each node goes by its own clock.
+ * Not checked: versions with a TTL, because expiry is not a change and each node uses its own clock.
  */
 
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import type { MemoryLoss, SeenContext, SeenVersion, Violation } from './history.ts';
 import { seenCovers } from './history.ts';
 
-/** A state of a key, as an answer or a message has it. */
+/** A key's state in a read response or a watch event. */
 export interface ToldState {
   readonly versions: readonly SeenVersion[];
   readonly context: SeenContext;
@@ -22,32 +22,32 @@ export interface ToldState {
 const name = 'watch-tells-all';
 const nothing: ToldState = { versions: [], context: { clock: [], dots: [] } };
 
-/** What a watcher knows at one moment. */
+/** A snapshot of a watcher's state. */
 export interface WatcherMemory {
   readonly known: ReadonlyMap<string, ToldState>;
   readonly told: ReadonlyMap<string, ToldState>;
 }
 
-/** Messages that may wait for a client which has stopped reading, as `MessageSender` promises, and the one that is being sent. */
+/** The most messages that `MessageSender` queues for a stalled client, plus the one being sent. */
 const waitingMax = 17;
 
-/** All that one watcher knows. */
+/** Tracks one watcher's view of the keys. */
 export class WatchedKeys {
   readonly violations: Violation[] = [];
   readonly #watcher: string;
-  /** Those about states that go back. */
+  /** The violations of causal order. */
   readonly #backwards = new Set<Violation>();
   #known = new Map<string, ToldState>();
-  /** Since the last gap. */
+  /** The states received since the last gap. */
   #told = new Map<string, ToldState>();
-  /** `synced` has to come: once after the beginning, and after every gap. */
+  /** True while `synced` is expected, which is after the start and after every gap. */
   #isSyncOpen = true;
 
   constructor(watcher: string) {
     this.#watcher = watcher;
   }
 
-  /** Whatever it knew may be outdated. */
+  /** Discards the watcher's state, which may be outdated. */
   gap(): void {
     this.#known.clear();
     this.#told.clear();
@@ -56,52 +56,50 @@ export class WatchedKeys {
 
   synced(bucket: string, atMs: number): void {
     if (!this.#isSyncOpen)
-      this.#violate({ bucket, key: '' }, `${this.#watcher} was told to begin anew without a gap`, atMs);
+      this.#violate({ bucket, key: '' }, `${this.#watcher} was reset without a gap`, atMs);
     this.#isSyncOpen = false;
   }
 
-  /** What it knows after `synced`. */
+  /** The watcher's state after `synced`. */
   get memory(): WatcherMemory {
     return { known: new Map(this.#known), told: new Map(this.#told) };
   }
 
-  /** It has lost what it learned since. */
+  /** Rolls the watcher back to a snapshot. */
   restore({ known, told }: WatcherMemory): void {
     this.#known = new Map(known);
     this.#told = new Map(told);
     this.#isSyncOpen = false;
   }
 
-  /** It has read nothing for a while, and so many messages waited. The changes wait in the log, which costs the same for any number of watchers. */
+  /** Checks how many messages were queued while the watcher was stalled. Changes should wait in the shared log instead. */
   awoke(bucket: string, waiting: number, atMs: number): void {
     if (waiting <= waitingMax) return;
     this.#violate(
       { bucket, key: '' },
-      `${waiting} messages waited for ${this.#watcher} while it read nothing`,
+      `${waiting} messages were queued for ${this.#watcher} while it was not reading`,
       atMs,
     );
   }
 
-  /** A message of the watch brought this state. `isReplayed`: it may be older than others. */
+  /** Records a state from a watch event. If `isReplayed`, it may be older than earlier states. */
   told(key: KeyName, state: ToldState, atMs: number, isReplayed = false): void {
     const before = this.#told.get(pathOf(key));
     const problem = before && !isReplayed ? wentBack(before, state) : undefined;
     if (problem !== undefined)
-      this.#backwards.add(
-        this.#violate(key, `${this.#watcher} was told a state that goes back: ${problem}`, atMs),
-      );
+      this.#backwards.add(this.#violate(key, `${this.#watcher} received an older state: ${problem}`, atMs));
     this.#told.set(pathOf(key), isReplayed && before !== undefined ? joined(before, state) : state);
     this.read(key, state);
   }
 
-  /** A read answered this state. Neither need be the newer one. */
+  /** Records a state from a read, which may be older or newer than the known state. */
   read(key: KeyName, state: ToldState): void {
     const before = this.#known.get(pathOf(key));
     const isLastWriteWins = key.bucket === 'lww';
     this.#known.set(pathOf(key), before === undefined || isLastWriteWins ? state : joined(before, state));
   }
 
-  /** How what it knows of the key differs from what is there. `undefined`: not at all. */
+  /** Describes how the watcher's view of the key differs from `held`, or returns `undefined` if they match. */
   difference(key: KeyName, held: readonly SeenVersion[]): string | undefined {
     const { versions } = this.#known.get(pathOf(key)) ?? nothing;
     const [known, there] = [versions, held].map((all) => all.filter(isLasting)) as [
@@ -112,14 +110,14 @@ export class WatchedKeys {
       all.some((one) => isSame(one, version));
     if (known.every(isIn(there)) && there.every(isIn(known))) return undefined;
     const textsOf = (all: readonly SeenVersion[]): string => all.map(textOf).sort().join(', ') || 'absent';
-    return `${this.#watcher} knows ${pathOf(key)} as ${textsOf(known)}, and it is ${textsOf(there)}`;
+    return `${this.#watcher} sees ${pathOf(key)} as ${textsOf(known)}, but it is ${textsOf(there)}`;
   }
 
   missed(key: KeyName, difference: string, atMs: number): void {
-    this.#violate(key, `a change was never told, and there was no gap: ${difference}`, atMs);
+    this.#violate(key, `the watch missed a change without reporting a gap: ${difference}`, atMs);
   }
 
-  /** The violations that no damaged record excuses. */
+  /** Returns the violations that corruption doesn't explain. */
   proven(losses: readonly MemoryLoss[]): readonly Violation[] {
     const isExcused = ({ bucket, key, atMs }: Violation): boolean =>
       losses.some(
@@ -136,28 +134,28 @@ export class WatchedKeys {
   }
 }
 
-/** How a later state lacks what an earlier one had. */
+/** Describes how `after` is causally older than `before`, if it is. */
 export function wentBack(before: ToldState, after: ToldState): string | undefined {
   const has = (state: ToldState, version: SeenVersion): boolean =>
     state.versions.some((one) => isSame(one, version));
   const lost = before.versions.find(
     (version) => isLasting(version) && !has(after, version) && !seenCovers(after.context, version.dot),
   );
-  if (lost !== undefined) return `${textOf(lost)} is gone, and nothing has superseded it`;
+  if (lost !== undefined) return `${textOf(lost)} is missing, but was not superseded`;
   const back = after.versions.find(
     (version) => isLasting(version) && !has(before, version) && seenCovers(before.context, version.dot),
   );
-  return back && `${textOf(back)} is there again, which had been superseded`;
+  return back && `${textOf(back)} reappeared after it was superseded`;
 }
 
-/** All that both have seen. */
+/** Merges two states. */
 function joined(a: ToldState, b: ToldState): ToldState {
   const left = (from: ToldState, other: ToldState): readonly SeenVersion[] =>
     from.versions.filter(
       ({ dot }) => other.versions.some((one) => one.dot === dot) || !seenCovers(other.context, dot),
     );
   const versions = new Map([...left(a, b), ...left(b, a)].map((version) => [version.dot, version]));
-  // Each has seen both attempts at one request, and shows another one.
+  // Both states may cover two attempts of one request, but show different ones.
   for (const version of b.versions) {
     const isSameOne = (one: SeenVersion): boolean => isSame(one, version);
     if (a.versions.some(isSameOne) && ![...versions.values()].some(isSameOne))
@@ -172,7 +170,7 @@ function joined(a: ToldState, b: ToldState): ToldState {
   return { versions: [...versions.values()], context: { clock: [...clock.values()], dots } };
 }
 
-/** Of two attempts at one request, which have the same value, readers are shown either. */
+/** Treats two attempts of one request as equal, because readers may see either. */
 function isSame(a: SeenVersion, b: SeenVersion): boolean {
   return a.dot === b.dot || (a.value !== undefined && a.value === b.value);
 }

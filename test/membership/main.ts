@@ -1,10 +1,10 @@
 /**
- * `npm run membership`: clusters of members only, in virtual time, and how failures get around in them.
+ * `npm run membership` simulates membership-only clusters and measures how quickly failures become known.
  *
- *     node test/membership/main.ts [--nodes 3,10,100,1000] [--seconds 60] [--seed 1] [--json] [--write]
+ *   node test/membership/main.ts [--nodes 3,10,100,1000] [--seconds 60] [--seed 1] [--json] [--write]
  *
- * `--write` puts the table into docs/internals/gossip.md, and the plot beside it. The exit code is 1 if a node did
- * not learn of a failure, or took a live node for dead; 2 when the flags were wrong.
+ * `--write` updates the table and plot of docs/internals/gossip.md. The exit code is 1 if a node missed a failure or declared a
+ * live node failed, and 2 if a flag is invalid.
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
@@ -48,7 +48,7 @@ interface Options {
   readonly write: boolean;
 }
 
-/** What is wrong with them, if something is. */
+/** Returns the options, or an error message. */
 function readOptions(args: readonly string[]): Options | string {
   try {
     const { values } = parseArgs({
@@ -65,10 +65,10 @@ function readOptions(args: readonly string[]): Options | string {
     const seconds = Number(values.seconds);
     const seed = Number(values.seed);
     if (!nodes.every((count) => Number.isInteger(count) && count >= 3 && count <= 1_000))
-      return '--nodes: sizes from 3 to 1000, with commas between them';
+      return '--nodes: expected comma-separated sizes from 3 to 1000';
     if (!Number.isInteger(seconds) || seconds < 20 || seconds > 3_600)
-      return '--seconds: a whole number from 20 to 3600';
-    if (!Number.isInteger(seed) || seed < 1) return '--seed: a whole number from 1';
+      return '--seconds: expected an integer from 20 to 3600';
+    if (!Number.isInteger(seed) || seed < 1) return '--seed: expected an integer from 1';
     return { nodes, seconds, seed, json: values.json, write: values.write };
   } catch (error) {
     return (error as Error).message;

@@ -1,7 +1,6 @@
 /**
- * A node that is nothing but a member: heartbeats, failure detector and gossip of src/membership, put together as
- * src/membership/peers.ts does it, without stores and data links. What would break a data link breaks the control stream too, so the
- * one stands for both.
+ * A node with only heartbeats, failure detection and gossip, wired as in src/membership/peers.ts. It has no stores or data links.
+ * The control stream represents both links, because any fault that breaks one also breaks the other.
  */
 
 import type { Config } from '../../src/config/config.ts';
@@ -24,32 +23,31 @@ export interface MembershipNodeDependencies {
   readonly world: World;
   readonly network: SimulatedNetwork;
   readonly clock: SimulatedClock;
-  /** What the node has sent in all its lives. */
+  /** The bytes that the node has sent, across restarts. */
   readonly sent: BytesSent;
   readonly onChange: (change: LivenessChange) => void;
-  /** Entries of these nodes are new to this one. */
+  /** Called when this node receives new gossip about other nodes. */
   readonly onNews: (nodes: readonly string[]) => void;
 }
 
 export interface MembershipNodeOptions {
   readonly config: Config;
-  /** Its place among the nodes. */
   readonly index: number;
-  /** Its process: 1 is the first. */
+  /** The process number, starting at 1. */
   readonly life: number;
 }
 
-/** As of a real configuration. */
+/** Has the same length as a real digest. */
 const layoutDigest = '0123456789abcdef';
 const placesNothing = (): never => {
-  throw new Error('assertion failed: nobody asks who owns a key');
+  throw new Error('assertion failed: placement is not used here');
 };
-/** As `probeShare` in src/membership/liveness/heartbeats.ts. */
+/** Matches `probeShare` in src/membership/liveness/heartbeats.ts. */
 const probeShare = 0.8;
-/** Times between heartbeats that are remembered: more than come in a run, and less memory for a thousand nodes. */
+/** The number of heartbeat intervals to keep. This is enough for a run, and saves memory with 1,000 nodes. */
 const samplesMax = 256;
 
-/** One life of a node. */
+/** One process of a node. */
 export class MembershipNode {
   readonly id: string;
   readonly liveness: AccrualLiveness;
@@ -83,7 +81,7 @@ export class MembershipNode {
       clusterId: config.cluster.id,
       nodeId: this.id,
       replicaId: index * 64 + life,
-      // In place of its text: of a thousand members it has 100 KB, and a run has many greetings.
+      // The full text would be 100 KB for 1,000 members, and a run has many handshakes.
       configuration: layoutDigest,
       softwareVersion: '0.0.0',
       generation,
@@ -156,7 +154,7 @@ export class MembershipNode {
     this.gossip.start();
   }
 
-  /** The process ends, or its machine does: then nobody is told. */
+  /** Kills the process. If `silently`, the machine dies too, so peers see no connection reset. */
   kill(silently: boolean): void {
     this.#owner.state = 'halted';
     this.#dependencies.network.kill(this.#owner, { silently });

@@ -1,10 +1,10 @@
-/** Results of membership runs for people: a table as text, and a plot as SVG. */
+/** Formats membership results as a text table and an SVG plot. */
 
 import { plainTable } from '../../src/cli/output/table.ts';
 import { linearAxis, linePlot, logAxis, plotColors } from '../../tools/line-plot.ts';
 import type { MembershipResult } from './membership-run.ts';
 
-/** A result, and what it took on this machine. */
+/** A result and its CPU cost. */
 export interface MeasuredResult extends MembershipResult {
   readonly cpuSeconds: number;
 }
@@ -12,7 +12,7 @@ export interface MeasuredResult extends MembershipResult {
 const begin = '<!-- membership: begin -->';
 const end = '<!-- membership: end -->';
 
-/** One row for each size. */
+/** Formats one row per cluster size. */
 export function tableOf(results: readonly MeasuredResult[]): string {
   const rows = results.map((result) => {
     const { nodes, seconds, failures, falseFailed, bytesPerSecond, cpuSeconds } = result;
@@ -47,7 +47,7 @@ export function tableOf(results: readonly MeasuredResult[]): string {
   return plainTable(head, rows).replaceAll(/ +$/gm, '').trimEnd();
 }
 
-/** The document with the table and the plot between its marks. */
+/** Replaces the table between the document's markers. */
 export function withResults(document: string, results: readonly MeasuredResult[]): string {
   const from = document.indexOf(begin);
   const to = document.indexOf(end);
@@ -55,7 +55,7 @@ export function withResults(document: string, results: readonly MeasuredResult[]
   return `${document.slice(0, from + begin.length)}\n\n\`\`\`text\n${tableOf(results)}\n\`\`\`\n\n${document.slice(to)}`;
 }
 
-/** Rounds against the number of nodes, on a logarithmic scale: median and worst, and log2 of the number beside them. */
+/** Plots the median and worst number of gossip rounds against the cluster size on a log scale, with log2 N for reference. */
 export function plotOf(results: readonly MeasuredResult[]): string {
   const points = results.flatMap((result) => {
     const rounds = known(result.failures.map(({ rounds }) => rounds));
@@ -100,22 +100,23 @@ export function plotOf(results: readonly MeasuredResult[]): string {
   });
 }
 
-/** What went wrong, one line each. */
+/** Returns one line for each problem. */
 export function complaintsOf({ nodes, failures, falseFailed }: MembershipResult): readonly string[] {
   const missed = failures.filter(({ everywhereMs }) => everywhereMs === undefined).map(({ node }) => node);
   const unheard = failures.filter(({ rounds }) => rounds === undefined).map(({ node }) => node);
   return [
-    ...(missed.length > 0 ? [`${nodes} nodes: not everybody learned that ${missed.join(', ')} failed`] : []),
+    ...(missed.length > 0
+      ? [`${nodes} nodes: some nodes never learned that ${missed.join(', ')} failed`]
+      : []),
     ...(unheard.length > 0
-      ? [`${nodes} nodes: the verdict on ${unheard.join(', ')} did not get around`]
+      ? [`${nodes} nodes: gossip about the failure of ${unheard.join(', ')} did not reach every node`]
       : []),
     ...(falseFailed.length > 0
-      ? [`${nodes} nodes: ${falseFailed.join(', ')} counted as failed while alive`]
+      ? [`${nodes} nodes: ${falseFailed.join(', ')} were marked failed while alive`]
       : []),
   ];
 }
 
-/** The middle one of the sorted values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN;
@@ -129,7 +130,7 @@ function inSeconds(ms: number | undefined): number | undefined {
   return ms === undefined ? undefined : ms / 1_000;
 }
 
-/** `median, most` */
+/** Formats the values as `median, maximum`. */
 function spread(values: readonly (number | undefined)[], digits: number): string {
   const numbers = known(values);
   if (numbers.length === 0) return '-';

@@ -1,6 +1,6 @@
 /**
- * A cluster of members in virtual time: nodes are killed one after the other, half of them with their machines, and come
- * back; how long it takes until every other node knows is measured, and what all of it costs in bytes.
+ * Simulates a cluster in which nodes are killed and restarted one at a time, half of them by machine failure. Measures how long
+ * each failure takes to reach all other nodes, and the traffic.
  */
 
 import type { Config } from '../../src/config/config.ts';
@@ -23,18 +23,18 @@ export interface MembershipRunOptions {
   readonly seed: number;
 }
 
-/** One node that was killed. All times are virtual milliseconds since that moment. */
+/** One killed node. Times are virtual milliseconds since the kill. */
 export interface Failure {
   readonly node: string;
-  /** Its process ended, and the connections with it; or its machine did, and nobody was told. */
+  /** A process failure resets its connections, whereas a machine failure is silent. */
   readonly kind: 'process' | 'machine';
-  /** When the first node counted it as failed. */
+  /** When the first node declared it failed. */
   readonly firstMs: number | undefined;
-  /** When the last one did, of those that lived from before it until now. `undefined`: somebody never did. */
+  /** When the last continuously running node declared it failed, or `undefined` if one never did. */
   readonly everywhereMs: number | undefined;
-  /** Rounds of gossip from the first verdict until all live nodes had heard that very verdict. */
+  /** The gossip rounds from the first declaration until all live nodes had received it. */
   readonly rounds: number | undefined;
-  /** When it was up again for the last of them, since it came back; `undefined` while it had not. */
+  /** The time from its restart until all nodes saw it up, or `undefined` if they haven't yet. */
   readonly backMs: number | undefined;
 }
 
@@ -43,15 +43,14 @@ export interface MembershipResult {
   readonly seconds: number;
   readonly seed: number;
   readonly failures: readonly Failure[];
-  /** Nodes that somebody counted as failed while they were alive. */
+  /** Live nodes that were declared failed. */
   readonly falseFailed: readonly string[];
-  /** Rounds of gossip from the start of the last node until everybody knew the address of everybody. */
+  /** The gossip rounds from the last node's start until all nodes knew all addresses. */
   readonly joinRounds: number | undefined;
-  /** Bytes of frames that a node sends in a second, once all are up: mean of all nodes, and the node with the most. */
+  /** The frame bytes that a node sends per second once all nodes are up. */
   readonly bytesPerSecond: Readonly<Record<'control' | 'gossip' | 'all', { mean: number; max: number }>>;
-  /** The largest frame of gossip, in bytes. */
   readonly gossipFrameBytesMax: number;
-  /** Exchanges of gossip that were answered, and those that were not, as all lives count that run at the end. */
+  /** The number of completed gossip exchanges, summed over the processes that are running at the end. */
   readonly exchanges: number;
   readonly exchangesFailed: number;
   readonly events: number;
@@ -61,12 +60,12 @@ export interface MembershipResult {
 const intervalMs = 1_000;
 /** Nodes start within this time. */
 const startMs = 5_000;
-/** The first is killed here, or in the middle of a short run. */
+/** The time of the first kill. Short runs use their midpoint instead. */
 const firstKillMs = 15_000;
 const killEveryMs = 5_000;
-/** Nobody is killed so late that the others could not know by the end. */
+/** No node is killed this close to the end, so that every failure has time to spread. */
 const quietMs = 20_000;
-/** A killed node stays away for so long at least, after everybody knows. */
+/** The minimum time that a node stays down after all others have noticed. */
 const awayMs = 1_000;
 const awayMsMax = 25_000;
 
@@ -74,11 +73,11 @@ interface Watched {
   readonly node: string;
   readonly kind: 'process' | 'machine';
   readonly killedMs: number;
-  /** Who lived then, and lives yet, and does not know. */
+  /** The nodes that have been running since the kill and haven't noticed it. */
   readonly unknowing: Set<string>;
   firstMs: number | undefined;
   everywhereMs: number | undefined;
-  /** The first verdict, and who has not heard of it. */
+  /** The first node that declared the failure. */
   accuser: string | undefined;
   version: number;
   accusedMs: number;
@@ -89,7 +88,7 @@ interface Watched {
   backMs: number | undefined;
 }
 
-/** Runs a cluster. The same options give the same result. */
+/** Runs a cluster deterministically. */
 export async function runMembership(options: MembershipRunOptions): Promise<MembershipResult> {
   return new MembershipRun(options).run();
 }
@@ -109,7 +108,7 @@ class MembershipRun {
   readonly #sent: readonly BytesSent[];
   readonly #failures: Watched[] = [];
   readonly #falseFailed = new Set<string>();
-  /** Nodes that do not know everybody yet. */
+  /** The nodes that haven't discovered all members yet. */
   readonly #ignorant: Set<string>;
   #joinedMs: number | undefined;
   #lastStartMs = 0;
@@ -204,10 +203,10 @@ class MembershipRun {
 
   #killOne(): void {
     const alive = this.#ids.filter((id) => this.#running.has(id));
-    // Who has not come back for everybody yet cannot fail for them.
+    // Don't kill a node again until all peers have seen it return.
     const away = new Set(this.#failures.filter(({ backMs }) => backMs === undefined).map(({ node }) => node));
     const whole = alive.filter((id) => !away.has(id));
-    // A few are away at a time, and in the smallest cluster only one: somebody has to be left who can know.
+    // Limit the nodes that are down at once, so that some remain to detect the failures.
     const awayMax = Math.max(1, Math.floor(this.#ids.length / 10));
     if (this.#ids.length - whole.length >= awayMax) return;
     const id = this.#random.pick(whole);
@@ -234,7 +233,7 @@ class MembershipRun {
     });
   }
 
-  /** Who dies does not count among those that have to know. */
+  /** Stops waiting for a dead node to notice the failure. */
   #leaves(failure: Watched, id: string): void {
     if (failure.unknowing.delete(id)) this.#knows(failure);
     if (failure.unheard.delete(id)) this.#hasHeard(failure);
@@ -252,7 +251,7 @@ class MembershipRun {
       if (failure.accuser === undefined && this.#running.get(by)?.liveness.watched.has(node)) {
         failure.accuser = by;
         failure.accusedMs = this.#nowMs;
-        // What it found out is published in the same turn, right after this.
+        // The node publishes its finding later in the same event-loop iteration.
         this.#scheduler.at(this.#scheduler.nowMicros, this.#driver, eventKind.fault, () => {
           failure.version = this.#running.get(by)?.gossip.state.digestOf(by).version ?? 0;
           failure.unheard.delete(by);
@@ -279,7 +278,7 @@ class MembershipRun {
   #knows(failure: Watched): void {
     if (failure.unknowing.size > 0 || failure.everywhereMs !== undefined) return;
     failure.everywhereMs = this.#nowMs;
-    // Not before the verdict has had its time to get around.
+    // Give the failure time to spread first.
     const index = this.#failures.indexOf(failure);
     const latestMs = failure.killedMs + awayMsMax;
     const comeBack = (): void => {
@@ -345,7 +344,7 @@ class MembershipRun {
   }
 }
 
-/** Members `n1`, `n2`, ..., of which a hundred at most share a zone. */
+/** Returns a configuration with members `n1`, `n2` and so on, at most 100 per zone. */
 function configOf(nodes: number): Config {
   const members = Array.from({ length: nodes }, (_, i) => ({
     id: `n${i + 1}`,

@@ -2,34 +2,31 @@ import { expect, test } from 'vitest';
 import { complaintsOf, median, plotOf, tableOf, withResults } from './membership-report.ts';
 import { runMembership } from './membership-run.ts';
 
-test.each([3, 10])(
-  '%d nodes: every live node learns of each failure, in rounds that grow as log N',
-  async (nodes) => {
-    const result = await runMembership({ nodes, seconds: 60, seed: 7 });
-    expect(complaintsOf(result)).toEqual([]);
-    expect(result.failures.length).toBeGreaterThanOrEqual(3);
-    for (const { kind, firstMs, everywhereMs, rounds, backMs } of result.failures) {
-      expect(firstMs).toBeDefined();
-      expect(backMs).toBeLessThan(10_000);
-      // Where connections break at once; where nobody is told, phi has to grow.
-      expect(everywhereMs).toBeLessThan(kind === 'process' ? 1_500 : 10_000);
-      // On average push and pull need about log3 N + ln ln N rounds; the last node may be unlucky.
-      expect(rounds).toBeLessThan(2 * Math.log2(nodes) + 4);
-    }
-    expect(median(result.failures.map(({ rounds }) => rounds as number))).toBeLessThan(Math.log2(nodes) + 2);
-    // Heartbeats to all, and a message each way of at most 64 KiB.
-    expect(result.bytesPerSecond.all.max).toBeLessThan(1_000 * nodes);
-    expect(result.joinRounds).toBeLessThan(2 * Math.log2(nodes) + 6);
-  },
-);
+test.each([3, 10])('%d nodes: every live node learns of each failure in O(log N) rounds', async (nodes) => {
+  const result = await runMembership({ nodes, seconds: 60, seed: 7 });
+  expect(complaintsOf(result)).toEqual([]);
+  expect(result.failures.length).toBeGreaterThanOrEqual(3);
+  for (const { kind, firstMs, everywhereMs, rounds, backMs } of result.failures) {
+    expect(firstMs).toBeDefined();
+    expect(backMs).toBeLessThan(10_000);
+    // A process failure resets connections immediately, but a silent failure must wait for phi to rise.
+    expect(everywhereMs).toBeLessThan(kind === 'process' ? 1_500 : 10_000);
+    // On average push and pull need about log3 N + ln ln N rounds; the last node may be unlucky.
+    expect(rounds).toBeLessThan(2 * Math.log2(nodes) + 4);
+  }
+  expect(median(result.failures.map(({ rounds }) => rounds as number))).toBeLessThan(Math.log2(nodes) + 2);
+  // Heartbeats to all peers, plus one gossip message of at most 64 KiB each way.
+  expect(result.bytesPerSecond.all.max).toBeLessThan(1_000 * nodes);
+  expect(result.joinRounds).toBeLessThan(2 * Math.log2(nodes) + 6);
+});
 
-test('the same seed gives the same run, another one another', async () => {
+test('the seed determines the run', async () => {
   const one = await runMembership({ nodes: 5, seconds: 20, seed: 3 });
   expect(await runMembership({ nodes: 5, seconds: 20, seed: 3 })).toEqual(one);
   expect((await runMembership({ nodes: 5, seconds: 20, seed: 4 })).hash).not.toBe(one.hash);
 });
 
-test('where nodes listen to neighbours only, all others learn from them', async () => {
+test('failures spread by gossip when nodes monitor only their neighbors', async () => {
   const result = await runMembership({ nodes: 70, seconds: 20, seed: 5 });
   expect(result.failures.length).toBeGreaterThan(0);
   for (const { rounds, everywhereMs, firstMs } of result.failures) {

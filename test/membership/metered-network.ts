@@ -1,14 +1,11 @@
-/** A network that counts what a node sends, for each channel. */
-
 import type { FrameStream, Network, PeerChannel } from '../../src/env/network.ts';
 
-/** Bytes of frames sent, without what the transport adds. */
+/** The frame bytes sent on each channel, excluding transport overhead. */
 export interface BytesSent extends Record<PeerChannel, number> {
-  /** The largest frame on the gossip channel. */
   gossipFrameMax: number;
 }
 
-/** Everything that is sent over `network` is added to `sent`. */
+/** Wraps `network` to count outgoing bytes in `sent`. */
 export function meteredNetwork(network: Network, sent: BytesSent): Network {
   const metered = (channel: PeerChannel, stream: FrameStream): FrameStream => {
     const send = stream.send.bind(stream);

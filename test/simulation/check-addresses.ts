@@ -11,7 +11,7 @@ import { eventKind } from './world/world.ts';
 const followedWithinMs = 30_000;
 const pauseMs = 250;
 
-/** Lets time pass until the promise holds. Resolves with the violation if it doesn't hold in time. */
+/** Waits for the guarantee to hold, and returns a violation on timeout. */
 export async function checkAddresses({
   cluster,
   env,

@@ -1,4 +1,4 @@
-/** Checks values that clients change without reading them. All replicas hold the same by now, so one of them tells. */
+/** Checks CRDTs and counters. The replicas have converged, so reading one of them is enough. */
 
 import { crc32 } from 'node:zlib';
 import { valuesOf } from '../../src/core/crdt/fields.ts';
@@ -28,7 +28,7 @@ function byKey<Item extends KeyName>(items: readonly Item[]): readonly (readonly
   return [...Map.groupBy(items, pathOf).values()].map((ofKey) => [ofKey[0] as KeyName, ofKey]);
 }
 
-/** `record`: in hexadecimal. */
+/** `record` is in hexadecimal. */
 function countOf(record: string | undefined): number {
   const { state } = record === undefined ? {} : decodeShownRecord(Buffer.from(record, 'hex'), crc32);
   const counter = valuesOf(state?.fields ?? []).find(({ type }) => type === 'count');

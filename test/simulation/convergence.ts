@@ -1,4 +1,4 @@
-/** The end of a run: hints and comparisons alone make all replicas equal, and after that nobody finds anything to repair. */
+/** Checks that hints and anti-entropy alone make the replicas converge, and that nothing needs repair afterward. */
 
 import type { Violation } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -20,25 +20,25 @@ export interface ConvergenceDependencies {
   readonly recorder: HistoryRecorder;
   readonly scheduler: Scheduler;
   readonly time: VirtualTime;
-  /** Of the clients that read in the end. */
+  /** The owner of the final readers' events. */
   readonly owner: EventOwner;
   readonly env: SimulatedEnv;
   readonly randomFor: (name: string) => SeededRandom;
-  /** For what concerns no single key. */
+  /** Reports a violation that isn't specific to a key. */
   readonly violate: (checker: string, message: string) => void;
   readonly accuse: (violation: Violation) => void;
 }
 
 const convergedWithinMs = 60_000;
-/** Longer than any message travels once the faults have ended. */
+/** Longer than any message is in flight after the faults end. */
 const onTheWireMs = 2_000;
-/** An answer between two nodes takes less, once nothing fails. */
+/** Longer than a response between healthy nodes takes. */
 const countedWithinMs = 500;
-/** Nodes through which each key is read at QUORUM before it is read at ALL. */
+/** The number of nodes through which each key is read at QUORUM before it is read at ALL. */
 const quorumReaders = 2;
-/** Replicas compare all the time. In a large cluster with slow links a moment without any call between nodes may be long in coming. */
+/** Anti-entropy runs continuously, so a large cluster with slow links is rarely idle. */
 const quietWithinMs = 60_000;
-/** All replicas are looked at so often, to see whether they are equal. */
+/** The interval between convergence checks. */
 const lookMs = 20;
 
 export class Convergence {
@@ -51,8 +51,8 @@ export class Convergence {
   }
 
   /**
-   * Hints find their homes, and comparisons bring all replicas together: nobody reads meanwhile, for readers repair. Then no
-   * reader finds anything to repair any more, and neither do further comparisons.
+   * Waits for convergence without reading, because reads would repair. Then checks that neither reads nor anti-entropy repair
+   * anything.
    */
   async run(): Promise<void> {
     const { plan, cluster, recorder, keys, membersChange, owner, violate } = this.#deps;
@@ -64,37 +64,32 @@ export class Convergence {
       'every hint is delivered',
       () => `${cluster.hintsLeft} bytes of hints are left`,
     );
-    // What is on the wire since the faults still arrives, and must not arrive between the reads.
+    // Let the messages that were in flight during the faults arrive before the reads start.
     const settledMs = time.nowMs + onTheWireMs;
-    await time.until(() => time.nowMs >= settledMs && cluster.isQuiet, boundMs, 'what was under way ends');
+    await time.until(() => time.nowMs >= settledMs && cluster.isQuiet, boundMs, 'calls in flight finish');
     const differing = time.seldom(lookMs, () => cluster.differing(keys));
     await time.until(
       () => differing() === undefined && cluster.isQuiet,
       boundMs,
-      'the replicas of every key are equal, by hints and comparisons alone',
+      'hints and anti-entropy make all replicas converge',
       () => this.#differenceText(cluster.differing(keys)),
     );
-    // A comparison counts what it repaired when its peer has answered.
+    // An exchange counts its repairs only after the peer responds.
     const countedMs = time.nowMs + countedWithinMs;
     await time.until(
       () => time.nowMs >= countedMs && cluster.isQuiet,
       countedMs + quietWithinMs,
-      'every node is quiet for a moment',
+      'all nodes become idle',
     );
     if (membersChange) {
       const misplaced = time.seldom(lookMs, () => cluster.misplaced);
-      await time.until(
-        () => misplaced() === undefined,
-        boundMs,
-        'records lie with their owners only',
-        misplaced,
-      );
+      await time.until(() => misplaced() === undefined, boundMs, 'only replicas hold records', misplaced);
     }
     const workBefore = cluster.work;
     const collectingBefore = new Set(keys.filter((key) => cluster.isBeingCollected(key)).map(pathOf));
     const transports = cluster.connections('final', owner);
     const before = recorder.attempts;
-    // A majority alone knows all that was acknowledged.
+    // A majority alone must have every acknowledged write.
     await this.#readAll(this.#chosen(transports, quorumReaders), boundMs, 'quorum');
     await this.#readAll(transports, boundMs, 'all');
     const comparedBefore = cluster.work.keysCompared;
@@ -102,7 +97,7 @@ export class Convergence {
     await time.until(
       () => time.nowMs >= silentMs && cluster.isQuiet,
       silentMs + quietWithinMs,
-      'every node is quiet for a moment',
+      'all nodes become idle',
     );
     this.#checkSilence(before, workBefore.keysRepaired, comparedBefore, collectingBefore);
     const hasRot = plan.faults.some(({ kind }) => kind === 'bit-flip');
@@ -110,11 +105,11 @@ export class Convergence {
     if (treesRepaired > 0 && !hasRot)
       violate(
         'defect',
-        `${treesRepaired} trees were not those of the records on the disk, and no bit has rotted`,
+        `${treesRepaired} Merkle trees did not match the records on disk, although none were corrupted`,
       );
   }
 
-  /** Nothing was repaired since all replicas were equal, but for tombstones that some have collected, and some not yet. */
+  /** Checks that nothing was repaired after convergence, except for partly collected tombstones. */
   #checkSilence(
     attemptsBefore: number,
     repairedBefore: number,
@@ -122,7 +117,7 @@ export class Convergence {
     collectingBefore: ReadonlySet<string>,
   ): void {
     const { cluster, recorder, violate, accuse } = this.#deps;
-    const message = 'though all replicas were equal before';
+    const message = 'although the replicas had converged';
     let collecting = 0;
     for (const { bucket, key, attempts } of recorder.keys()) {
       if (collectingBefore.has(pathOf({ bucket, key })) || cluster.isBeingCollected({ bucket, key })) {
@@ -146,12 +141,12 @@ export class Convergence {
     if (collecting > 0) return;
     const { keysRepaired, keysCompared } = cluster.work;
     const repaired = keysRepaired - repairedBefore;
-    if (repaired > 0) violate('repair-falls-silent', `comparisons repaired ${repaired} keys, ${message}`);
+    if (repaired > 0) violate('repair-falls-silent', `anti-entropy repaired ${repaired} keys, ${message}`);
     const compared = keysCompared - comparedBefore;
     if (compared > 0)
       violate(
         'repair-falls-silent',
-        `comparisons went down to ${compared} keys, ${message}: hashes of equal records differ`,
+        `anti-entropy compared ${compared} keys, ${message}: hashes of equal records differ`,
       );
   }
 
@@ -162,7 +157,7 @@ export class Convergence {
       const dots = versions.map(({ dot }) => dot).join(' ');
       return `${node}: ${record === undefined ? 'nothing' : record === 'damaged' ? record : `{${dots}}`}`;
     });
-    return `the homes of ${key.bucket}/${key.key} differ: ${parts.join('; ')}`;
+    return `the replicas of ${key.bucket}/${key.key} differ: ${parts.join('; ')}`;
   }
 
   #chosen(transports: readonly ClientTransport[], count: number): readonly ClientTransport[] {
@@ -172,7 +167,7 @@ export class Convergence {
     return left;
   }
 
-  /** Reads every key through each of the transports, and waits until the repairs of that are done. */
+  /** Reads every key through each transport, and waits for the read repairs. */
   async #readAll(
     transports: readonly ClientTransport[],
     boundMs: number,
@@ -195,6 +190,6 @@ export class Convergence {
       );
     });
     await time.until(() => over, boundMs + 10_000, 'the final reads end');
-    await time.until(() => cluster.isQuiet, boundMs + 20_000, 'repairs and peer calls fall silent');
+    await time.until(() => cluster.isQuiet, boundMs + 20_000, 'repairs and peer calls stop');
   }
 }

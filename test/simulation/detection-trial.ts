@@ -1,27 +1,26 @@
 /**
- * Puts failure detection to the test where nothing else happens, so that what must come about can be told exactly:
+ * Tests failure detection in an otherwise idle cluster.
  *
- * `failure-noticed`: a process that ends, and a machine that loses its power, is FAILED for every other node within 10 s, and
- * UP again for all soon after it is back. `no-false-failure`: nobody else is FAILED meanwhile; and nobody at all is where two
- * nodes do not hear each other while the others hear both, because these vouch for them.
+ * `failure-noticed`: all peers mark a crashed or powered-off node FAILED within 10 s, and UP soon after it returns.
+ * `no-false-failure`: no other node is marked FAILED. If only the link between two nodes fails, indirect probes keep both from
+ * being marked FAILED.
  */
 
 import type { DetectionTrial } from './plan/seed-plan.ts';
 import type { Assessment } from './world/cluster.ts';
 
-/** A failure is known everywhere by then. */
 export const noticedWithinMs = 10_000;
-/** It goes on being known for so long, and would for ever. */
+/** How long the trial checks that the node stays FAILED. */
 const staysMs = 4_000;
-/** Whoever is back is taken for up by then, if it had failed again and again before. */
+/** The time in which a returning node must be marked UP, even after flapping. */
 export const upAgainWithinMs = 30_000;
 /**
- * Two nodes do not hear each other for so long: long enough to be suspicious, and less than the time after which a node relies on
- * nobody's word that another lives (`failure_detector.suspicion_ms`).
+ * How long the link is down. This is long enough for suspicion, but shorter than the time for which indirect probes are trusted
+ * (`failure_detector.suspicion_ms`).
  */
 const separatedMs = 5_500;
 
-/** What a trial does to the cluster, and sees of it. */
+/** The trial's interface to the cluster. */
 export interface TrialGround {
   readonly nodes: readonly string[];
   readonly nowMs: () => number;
@@ -30,7 +29,7 @@ export interface TrialGround {
   readonly start: (node: string) => void;
   readonly separate: (a: string, b: string, on: boolean) => void;
   readonly unready: () => string | undefined;
-  /** Resolves when the condition holds; rejects when it does not by then. */
+  /** Resolves when the condition holds, and rejects at `boundMs`. */
   readonly until: (condition: () => boolean, boundMs: number, what: string) => Promise<void>;
   readonly violate: (checker: string, message: string) => void;
 }
@@ -46,13 +45,13 @@ export async function runTrial(
   await allUp(ground);
 }
 
-/** Waits until every node takes every other for up. */
+/** Waits until every node considers all its peers up. */
 export async function allUp(
   ground: Pick<TrialGround, 'nowMs' | 'assessments' | 'unready' | 'until'>,
 ): Promise<void> {
   const boundMs = ground.nowMs() + upAgainWithinMs;
   const isWell = (): boolean => ground.unready() === undefined && ground.assessments().length === 0;
-  await ground.until(isWell, boundMs, 'every node is up for every other');
+  await ground.until(isWell, boundMs, 'every node sees all its peers as up');
 }
 
 async function death(victim: string, how: 'process' | 'power', ground: TrialGround): Promise<void> {
@@ -71,17 +70,17 @@ async function death(victim: string, how: 'process' | 'power', ground: TrialGrou
   const boundMs = sinceMs + noticedWithinMs;
   const isNoticed = (): boolean => unaware().length === 0 || ground.nowMs() > boundMs;
   await ground.until(isNoticed, boundMs + 1_000, 'a trial ends');
-  // And it stays so: nobody has heard from it since.
+  // The node must stay FAILED while it is down.
   const staysUntilMs = ground.nowMs() + staysMs;
   const isForgotten = (): boolean => unaware().length > 0 || ground.nowMs() > staysUntilMs;
   await ground.until(isForgotten, staysUntilMs + 1_000, 'a trial ends');
   const without = unaware();
   if (without.length > 0) {
-    const what = how === 'power' ? 'lost its power' : 'ended';
+    const what = how === 'power' ? 'lost power' : 'crashed';
     const agoMs = Math.round(ground.nowMs() - sinceMs);
     ground.violate(
       'failure-noticed',
-      `${victim} ${what} ${agoMs} ms ago, and is not FAILED for ${without.join(', ')}`,
+      `${victim} ${what} ${agoMs} ms ago, but is not marked FAILED by ${without.join(', ')}`,
     );
   }
   ground.start(victim);
@@ -101,8 +100,8 @@ async function separation(a: string, b: string, ground: TrialGround): Promise<vo
   ground.separate(a, b, false);
 }
 
-/** Nobody may be FAILED who runs and is heard by most. */
+/** Reports running, reachable nodes that are marked FAILED. */
 export function accuse(failed: readonly Assessment[], { violate }: Pick<TrialGround, 'violate'>): void {
   for (const { by, node, reason } of failed)
-    violate('no-false-failure', `${node} runs, and is FAILED for ${by}: ${reason}`);
+    violate('no-false-failure', `${node} is running, but is marked FAILED by ${by}: ${reason}`);
 }

@@ -1,4 +1,4 @@
-/** test/simulation/README.md names all that there is, and its examples come out as they stand there. */
+/** Checks that test/simulation/README.md is complete and that its examples are accurate. */
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -18,7 +18,7 @@ function read(file: string): string {
   return readFileSync(join(root, file), 'utf8');
 }
 
-/** All first groups of the pattern. At least `least`, or the pattern no longer fits the source. */
+/** Returns the first group of every match. Fewer than `least` matches means that the pattern is outdated. */
 function namesIn(text: string, pattern: RegExp, least: number): readonly string[] {
   const names = [...text.matchAll(pattern)].map((match) => match[1] as string);
   expect(names.length).toBeGreaterThanOrEqual(least);
@@ -28,7 +28,7 @@ function namesIn(text: string, pattern: RegExp, least: number): readonly string[
 const shapes = read('test/simulation/plan/seed-plan.ts');
 const profiles = /export type ClientProfile =([^;]+);/.exec(shapes)?.[1] ?? '';
 
-/** Judged where more is seen than a history tells. */
+/** Checkers that need more than the client history. */
 const simulatorCheckers = [
   'addresses-follow',
   'exports-are-whole',
@@ -46,16 +46,16 @@ test.each([
   ['kind of fault', namesIn(shapes, /readonly kind: '([a-z-]+)'/g, 17)],
   ['profile of plans', planProfiles],
   ['client profile', namesIn(profiles, /'([a-z-]+)'/g, 10)],
-])('every %s has its row', (_, names) => {
+])('every %s has a table row', (_, names) => {
   expect(names.filter((name) => !tableNames.has(name))).toEqual([]);
 });
 
-test('every rare path is named', () => {
+test('lists every fault injection point', () => {
   const names = namesIn(read('src/env/rare-path.ts'), /^ {2}\| '([a-z-]+)'/gm, 17);
   expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
 });
 
-test('every regression is told of', () => {
+test('lists every regression', () => {
   const files = readdirSync(join(root, 'test/simulation/regressions'));
   const names = files.filter((file) => file.endsWith('.json')).map((file) => file.slice(0, -'.json'.length));
   expect(names.filter((name) => !tableNames.has(name))).toEqual([]);
@@ -63,7 +63,7 @@ test('every regression is told of', () => {
 
 const flagPattern = /(?<![\w-])(--[a-z][a-z-]+)/g;
 
-test('every flag is shown, and none that is not there', () => {
+test('shows every flag and no unknown flags', () => {
   const known = new Set(namesIn(usage, flagPattern, 20));
   const shown = new Set(namesIn(page, flagPattern, 20));
   expect([...known].filter((flag) => !shown.has(flag))).toEqual([]);
@@ -72,17 +72,17 @@ test('every flag is shown, and none that is not there', () => {
   expect([...shown].filter((flag) => !isKnown(flag))).toEqual([]);
 });
 
-test('every command is one of package.json', () => {
+test('every command exists in package.json', () => {
   const scripts = namesIn(page, /npm run ([a-z:-]+)/g, 20);
   expect(scripts.filter((name) => !(name in manifest.scripts))).toEqual([]);
 });
 
-/** A command with what the page shows of its output; `...` stands for what was left out. */
+/** The commands and their documented output, in which `...` marks omitted lines. */
 const examples = [...page.matchAll(/^```console\n\$ npm run simulate -- (.+)\n([\s\S]*?)^```/gm)].map(
   (match) => ({ flags: match[1] as string, lines: (match[2] as string).trimEnd().split('\n') }),
 );
 
-test('there are examples', () => {
+test('has examples', () => {
   expect(examples.length).toBeGreaterThanOrEqual(6);
 });
 
@@ -90,23 +90,22 @@ const folder = mkdtempSync(join(tmpdir(), 'kindred-page-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /**
- * Of the plan every line must come, in the order of the page, whatever the numbers in it: another version of the store
- * takes other times. Of a whole seed only what was broken and what to do next.
+ * For a saved plan, every documented line must appear in order, ignoring numbers because timings change. For a generated seed, only
+ * the violation and the suggested commands are checked.
  */
 test.each(examples)('$flags', { tags: 'slow' }, async ({ flags, lines }) => {
   const { output, exitCode } = await simulate(flags);
   expect(exitCode).toBe(flags.includes('--broken') ? 1 : 0);
   const told = output.split('\n').map(withoutNumbers);
   const isTold = flags.includes('--seed')
-    ? (line: string) => /^(FAILED|Smaller:| {2}(again|trace|chart|shrink)) |^BROKEN PROMISE/.test(line)
+    ? (line: string) => /^(FAILED|Smaller:| {2}(again|trace|chart|shrink)) |^VIOLATION/.test(line)
     : (line: string) => line !== '...';
   let from = 0;
   for (const line of lines.filter(isTold)) {
     const at = told.indexOf(withoutNumbers(line), from);
-    expect(
-      at,
-      `the page shows what no longer comes: ${line}\nThe output is\n${output}`,
-    ).toBeGreaterThanOrEqual(0);
+    expect(at, `the documented line is missing: ${line}\nActual output:\n${output}`).toBeGreaterThanOrEqual(
+      0,
+    );
     from = at + 1;
   }
   expect(from).toBeGreaterThan(0);
@@ -128,7 +127,7 @@ function simulate(flags: string): Promise<{ readonly output: string; readonly ex
   });
 }
 
-/** Numbers, hashes, ids and keys as `#`; columns as one space. */
+/** Masks numbers, hashes, IDs and keys, and collapses whitespace. */
 function withoutNumbers(line: string): string {
   return line
     .replaceAll(/\b[a-z-]+\/k\d+/g, 'KEY')

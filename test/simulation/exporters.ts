@@ -1,4 +1,4 @@
-/** The exporters of a run: they copy a bucket to other names from the beginning, and in the end all of it has to be there. */
+/** Runs the exporters, which copy a bucket to other keys, and checks the copies at the end. */
 
 import { crc32 } from 'node:zlib';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
@@ -36,16 +36,16 @@ export class Exporters {
       scheduler.at(scheduler.nowMicros, owner, eventKind.client, () => void exporter.run());
   }
 
-  /** Resolves when none of them has a call under way. */
+  /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     const { time } = this.#deps;
     for (const exporter of this.#exporters) exporter.stop();
     if (this.#exporters.length === 0) return;
     const areStopped = (): boolean => this.#exporters.every(({ isUnderWay }) => !isUnderWay);
-    await time.until(areStopped, time.nowMs + stoppedWithinMs, 'the calls of all exporters end');
+    await time.until(areStopped, time.nowMs + stoppedWithinMs, 'all exporters stop');
   }
 
-  /** All replicas are equal by now. */
+  /** Call this after the replicas have converged. */
   async end(): Promise<readonly Violation[]> {
     const { time, cluster, keys } = this.#deps;
     const [first] = this.#exporters;
@@ -56,7 +56,7 @@ export class Exporters {
       .then((records) => {
         found = records;
       });
-    await time.until(() => found !== undefined, time.nowMs + exportedWithinMs, 'a last export ends');
+    await time.until(() => found !== undefined, time.nowMs + exportedWithinMs, 'the final export finishes');
     const violations: Violation[] = [];
     const accuse = (key: string, message: string | undefined): void => {
       if (message === undefined) return;
@@ -65,7 +65,7 @@ export class Exporters {
     };
     for (const { bucket, key } of keys) {
       const [replica] = cluster.observed(bucket, key).replicas;
-      // What is being collected may be gone in the next moment.
+      // A record that is being collected may disappear at any moment.
       const isThere =
         replica?.record !== undefined && replica.record !== 'damaged' && replica.isAged !== true;
       if (bucket !== 'default' || !isThere) continue;

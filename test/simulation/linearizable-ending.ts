@@ -18,12 +18,11 @@ export interface LinearizableEndingDependencies {
   readonly randomFor: World['randomFor'];
 }
 
-/** Every node answers a read within this time. */
 const readWithinMs = 15_000;
-/** Comparisons have brought the owners level by then. */
+/** The time in which anti-entropy must sync the replicas. */
 const levelWithinMs = 60_000;
 
-/** Nothing fails any more, so every node can read every linearizable key, and all owners come to hold the same. */
+/** Checks that, after the faults, every node can read every linearizable key and all replicas converge. */
 export async function endLinearizable(dependencies: LinearizableEndingDependencies): Promise<void> {
   const { keys, cluster, recorder, env, owner, time, randomFor } = dependencies;
   if (keys.length === 0) return;
@@ -46,7 +45,7 @@ export async function endLinearizable(dependencies: LinearizableEndingDependenci
     }
     const areEqual = (): boolean =>
       new Set(cluster.observed(bucket, key).replicas.map(({ record }) => record)).size === 1;
-    const what = `all owners of ${pathOf(known.name)} hold the same`;
+    const what = `all replicas of ${pathOf(known.name)} converge`;
     await time.until(areEqual, time.nowMs + levelWithinMs, what);
   }
 }

@@ -1,4 +1,7 @@
-/** Clients that work on whole buckets while others write: watchers, scanners, exporters, range deleters, lock holders and a restorer. */
+/**
+ * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders and a
+ * restorer.
+ */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
 import { Exporters } from './exporters.ts';
@@ -34,7 +37,7 @@ export class Onlookers {
     this.#restorer.start();
   }
 
-  /** Resolves when none of them has a call under way. */
+  /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     await this.#watchers.stop();
     await this.#scanners.stop();
@@ -44,7 +47,7 @@ export class Onlookers {
     await this.#restorer.stop();
   }
 
-  /** All replicas are equal by now, so what each comes to know must be what they hold. */
+  /** Checks each client's view against the replicas, which must have converged. */
   async end(history: RunHistory): Promise<readonly Violation[]> {
     return [
       ...(await this.#watchers.end(history)),

@@ -1,4 +1,4 @@
-/** The clients of a run that delete ranges: of each, what is written behind a deletion has to stay, and in the end all keys have to go. */
+/** Runs the range deleters. Writes made after a deletion starts must survive it, and a final deletion must remove every key. */
 
 import type { Violation } from '../checkers/history.ts';
 import { RangeDeleter } from '../workload/range-deleter.ts';
@@ -25,20 +25,16 @@ export class RangeDeleters {
     for (const deleter of this.#deleters) deleter.run();
   }
 
-  /** Resolves when none of them has a call under way. */
+  /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     const { time } = this.#deps;
     for (const deleter of this.#deleters) deleter.stop();
     if (this.#deleters.length === 0) return;
     const areStopped = (): boolean => this.#deleters.every(({ isUnderWay }) => !isUnderWay);
-    await time.until(
-      areStopped,
-      time.nowMs + stoppedWithinMs,
-      'the calls of all clients that delete ranges end',
-    );
+    await time.until(areStopped, time.nowMs + stoppedWithinMs, 'all range deleters stop');
   }
 
-  /** All replicas are equal by now. */
+  /** Call this after the replicas have converged. */
   async end(): Promise<readonly Violation[]> {
     const { time } = this.#deps;
     const violations: Violation[] = [];
@@ -50,11 +46,11 @@ export class RangeDeleters {
       await time.until(
         () => left !== undefined,
         time.nowMs + endedWithinMs,
-        'a last deletion of a range ends',
+        'the final range deletion finishes',
       );
       const atMs = time.nowMs;
       const checker = 'deletions-keep-later';
-      const message = 'a deletion of all keys has left this one, and nobody wrote it meanwhile';
+      const message = 'the key survived a range deletion, although there was no concurrent write';
       for (const key of left ?? [])
         violations.push({ checker, message, bucket: 'default', key, attempts: [], atMs });
       violations.push(...deleter.kept.violations);

@@ -26,7 +26,7 @@ export class Restorer {
   readonly #violations: Violation[] = [];
   #random: SeededRandom | undefined;
   #nodes: readonly ClientConnection[] = [];
-  /** `undefined`: the operator has finished, or takes no part in this run. */
+  /** `undefined` if the operator has finished or isn't part of this run. */
   #step: string | undefined;
 
   constructor(dependencies: WatchersDependencies) {
@@ -41,7 +41,7 @@ export class Restorer {
     void this.#run();
   }
 
-  /** The operator finishes its work, even after the faults have ended. */
+  /** Waits for the operator to finish, which may be after the faults end. */
   async stop(): Promise<void> {
     const { time } = this.#deps;
     if (this.#step === undefined) return;
@@ -107,13 +107,13 @@ export class Restorer {
     const settings = { conflict_policy: 'linearizable', replication: String(replication) };
     await this.#retry('create the bucket', async (node) => {
       const result = await node.createBucket({ name: bucket, settings }, options);
-      // A node with an older map may still know the deleted bucket, and says that it exists.
+      // A node with an older map may report that the deleted bucket still exists.
       if (result.kind === 'answered') return true;
       return (result.message.includes('already') && (await this.#isNew())) || undefined;
     });
   }
 
-  /** Whether the bucket that exists is a new one, which an attempt with an unknown outcome created. */
+  /** Returns true if the existing bucket is new, because an attempt with an unknown outcome created it. */
   async #isNew(): Promise<boolean> {
     const request = { key: { bucket, key: Buffer.from('a') }, options: undefined };
     const result = await (this.#random as SeededRandom).pick(this.#nodes).get(request, options);

@@ -1,4 +1,4 @@
-/** The scanners of a run: they list the buckets from the beginning, and once more when all replicas are equal. */
+/** Runs the scanners, which scan throughout the run and once more after convergence. */
 
 import type { RunHistory, SeenVersion, Violation } from '../checkers/history.ts';
 import { isScanned, scanFindsAll } from '../checkers/scan-finds-all.ts';
@@ -6,7 +6,7 @@ import { Scanner } from '../workload/scanner.ts';
 import type { WatchersDependencies } from './watchers.ts';
 import { eventKind } from './world/world.ts';
 
-/** Calls of scanners end on their own. */
+/** Scan calls end on their own within this time. */
 const stoppedWithinMs = 60_000;
 
 export class Scanners {
@@ -34,7 +34,7 @@ export class Scanners {
       scheduler.at(scheduler.nowMicros, owner, eventKind.client, () => void scanner.run(once));
   }
 
-  /** Resolves when none of them has a call under way. */
+  /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     for (const scanner of this.#scanners) scanner.stop();
     await this.#ended();
@@ -44,10 +44,10 @@ export class Scanners {
     const { time } = this.#deps;
     if (this.#scanners.length === 0) return;
     const areEnded = (): boolean => this.#scanners.every(({ runs }) => runs === this.#runs);
-    await time.until(areEnded, time.nowMs + stoppedWithinMs, 'the calls of all scanners end');
+    await time.until(areEnded, time.nowMs + stoppedWithinMs, 'all scanners stop');
   }
 
-  /** All replicas are equal by now, so a scan finds exactly what they hold. */
+  /** Checks that a scan returns exactly what the converged replicas hold. */
   async end(history: RunHistory): Promise<readonly Violation[]> {
     this.start(true);
     await this.#ended();
@@ -60,7 +60,7 @@ export class Scanners {
           const isRow = scan.found.has(key);
           const isWrong = isRow ? !versions.some(hasValue) : versions.some(isLasting);
           if (!isWrong) return [];
-          const message = `at rest, the scan by ${scan.client} ${isRow ? 'has' : 'lacks'} this row`;
+          const message = `the final scan by ${scan.client} ${isRow ? 'has' : 'lacks'} this row`;
           return [{ checker: 'scan-finds-all', message, bucket, key, attempts: [], atMs: scan.endedMs }];
         }),
     );

@@ -1,55 +1,48 @@
-/** What comes out of one run: the same for the same plan, on every machine. */
-
 import type { RunHistory, Violation } from '../checkers/history.ts';
 
-/** One run, judged. Holds nothing of real time, so that two results of one plan are equal. */
+/** The result of one run. It contains no real times, so the same plan gives an equal result on every machine. */
 export interface SeedResult {
   readonly seed: number;
-  /** Over every event, in sixteen hexadecimal digits: two runs with one hash did the same things in the same order. */
+  /** A hash of all events. Runs with the same hash did the same things in the same order. */
   readonly hash: string;
-  /** Broken promises. Empty in a run that is as it should be. */
   readonly violations: readonly Violation[];
   readonly counts: RunCounts;
-  /** Virtual time from the first event to the last. */
+  /** The virtual time from the first event to the last. */
   readonly virtualMs: number;
-  /** What the clients and the observer saw; the input of the checkers. */
+  /** The input of the checkers. */
   readonly history: RunHistory;
-  /** An exception that nobody caught, inside the nodes or the simulator, with its stack: a failure too. */
+  /** The stack trace of an uncaught exception in a node or the simulator, which also fails the run. */
   readonly crash?: string;
 }
 
-/** How much happened in a run. */
 export interface RunCounts {
-  /** Attempts of clients at reading and writing, the final reads apart. */
+  /** Client read and write attempts, excluding the final reads. */
   readonly operations: number;
-  /** Writes that the client knows to be done. */
+  /** Acknowledged writes. */
   readonly acknowledged: number;
-  /** Writes of which the client cannot know. */
+  /** Writes with an unknown outcome. */
   readonly unknown: number;
-  /** Writes that certainly did not happen. */
+  /** Writes that were reported as not applied. */
   readonly notApplied: number;
-  /** Reads with an answer. */
+  /** Successful reads. */
   readonly reads: number;
   readonly failedReads: number;
-  /** Faults that had begun before the faults ended. */
+  /** Faults that started before the heal. */
   readonly faults: number;
-  /** Events that ran. */
   readonly events: number;
-  /** Starts of a node after its first. */
   readonly restarts: number;
-  /** Hints that were handed over to the replica that they were for. */
+  /** Hints that were replayed to their target. */
   readonly hintsDelivered: number;
-  /** Comparisons of two replicas that ended with both equal. */
+  /** Anti-entropy exchanges that ended with both replicas in sync. */
   readonly comparisons: number;
-  /** Keys that comparisons found to differ, and repaired. */
+  /** Keys that anti-entropy repaired. */
   readonly keysRepaired: number;
-  /** Records of dead keys that a replica removed from its disk. */
+  /** Dead records that a replica garbage-collected. */
   readonly collected: number;
-  /** Keys of which some replica had closed epochs. */
+  /** Keys whose vector clock was compacted on some replica. */
   readonly keysClosed: number;
 }
 
-/** True when a promise was broken, or an exception got through. */
 export function hasFailed(result: Pick<SeedResult, 'violations' | 'crash'>): boolean {
   return result.violations.length > 0 || result.crash !== undefined;
 }

@@ -1,7 +1,6 @@
 /**
- * One seed, from its plan to its verdict: real nodes on simulated machines, clients with work to do, faults, and then the end
- * of all faults, after which everything must become available and converge within a bound of virtual time. TigerBeetle's
- * simulator has the same two phases (safety, then liveness).
+ * Runs one plan with real nodes on simulated machines. Clients first work under faults. Then all faults end, and the cluster must
+ * become available and converge in bounded virtual time. TigerBeetle's simulator has the same safety and liveness phases.
  */
 
 import { untaggedReleases } from '../../tools/releases.ts';
@@ -36,34 +35,34 @@ import { eventKind, type World } from './world/world.ts';
 
 export interface SimulationOptions {
   readonly trace?: Trace;
-  /** Default: this checkout's node; in a plan about upgrades this release or an earlier one. */
+  /** Defaults to this checkout, or to a mix of releases in an `upgrade` plan. */
   readonly programOf?: ProgramOf;
 }
 
-/** Bounds of virtual time in which everything must be well again once nothing fails any more. */
+/** The virtual time in which the cluster must recover after the faults end. */
 const readyWithinMs = 15_000;
-/** Operators do by then what they had not come to, and every change ends. */
+/** The time in which operators must finish all remaining membership changes. */
 const changedWithinMs = 120_000;
-/** A run that takes more virtual time than this hangs. */
+/** Clients that take longer than this are considered hung. */
 const clientsWithinMs = 180_000;
-/** Silence that began before the faults ended has been noticed and mended by then. */
+/** The time in which connections silenced by a fault are detected and replaced. */
 const silenceOfFaultsMs = 10_000;
-/** Nodes have this long to find each other before the first client calls. */
+/** The time for nodes to connect before the first client call. */
 const settleMs = 1_500;
 
-/** All replicas are looked at so often, to see whether they are equal. */
+/** The interval between convergence checks. */
 const lookMs = 20;
-/** All nodes are asked so often what they think of each other. */
+/** The interval between checks of the failure detectors. */
 const checkMs = 250;
 
-/** Runs the plan. Never rejects: what goes wrong inside is in the result. Only one simulation at a time in a process. */
+/** Runs the plan, and reports all failures in the result instead of rejecting. A process can run only one simulation at a time. */
 export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): Promise<SeedResult> {
   const programOf = options.programOf ?? (plan.profile === 'upgrade' ? await eitherRelease(plan) : undefined);
   const simulation = new Simulation(plan, { ...options, ...(programOf !== undefined && { programOf }) });
   const before = process.getActiveResourcesInfo();
   let crash: string | undefined;
   const onRejection = (error: unknown): void => {
-    crash ??= `a promise was rejected and nobody listened: ${textOf(error)}`;
+    crash ??= `unhandled promise rejection: ${textOf(error)}`;
   };
   process.on('unhandledRejection', onRejection);
   try {
@@ -75,7 +74,7 @@ export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): 
     process.off('unhandledRejection', onRejection);
   }
   const real = realWork(before);
-  if (real.length > 0) crash ??= `real work was begun inside the simulation: ${real.join(', ')}`;
+  if (real.length > 0) crash ??= `real I/O or timers were started inside the simulation: ${real.join(', ')}`;
   return simulation.result(crash);
 }
 
@@ -148,7 +147,7 @@ class Simulation {
     await this.#time.until(
       () => working === 0 && this.#time.nowMs > faultsOverMs,
       clientsWithinMs,
-      'every client has an answer to every call',
+      'all client calls complete',
     );
 
     faults.heal();
@@ -194,7 +193,8 @@ class Simulation {
     ];
     const values = checkValues(this.#recorder, cluster, this.#time.nowMs);
     this.#violations.push(...observed, ...checkRun(this.#history), ...values);
-    // Earlier releases expire values by the wall clocks of two leaders. This one only ignores small steps when it keeps an expiry.
+    // Earlier releases expire values using the wall clocks of two leaders. This release only ignores small steps when it keeps an
+    // expiry.
     const wallErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
     const clockErrorMs = this.#plan.profile === 'upgrade' ? wallErrorMs + 250 : 250;
     this.#violations.push(...linearizableKeys(this.#recorder.keyAttempts, clockErrorMs));
@@ -227,14 +227,14 @@ class Simulation {
     }
   }
 
-  /** Nothing fails any more, so all changes come to their end. */
+  /** Waits for all membership changes to finish after the faults. */
   async #endChanges(): Promise<void> {
     const { maps } = this.#cluster;
     const boundMs = this.#time.nowMs + changedWithinMs;
     await this.#time.until(
       () => this.#operators.every(({ isDone }) => isDone) && !maps.isChanging,
       boundMs,
-      'every change of the members ends',
+      'all membership changes finish',
       () =>
         [
           `the cluster has map ${maps.number}`,
@@ -244,7 +244,7 @@ class Simulation {
     await this.#time.until(
       () => this.#cluster.stranger === undefined,
       boundMs + readyWithinMs,
-      'nodes that were removed end',
+      'removed nodes exit',
       () => this.#cluster.stranger,
     );
   }
@@ -319,7 +319,6 @@ class Simulation {
     });
   }
 
-  /** What failure detection is put to, where nothing else happens. */
   #trialGround(): TrialGround {
     const cluster = this.#cluster;
     const accused = new Set<string>();
@@ -343,13 +342,13 @@ class Simulation {
     };
   }
 
-  /** From now on nobody may be taken for failed, until the result is called. */
+  /** Reports any node that is marked FAILED until the returned function is called. */
   #watchAssessments(): () => void {
     let over = false;
     const ground = this.#trialGround();
     const look = (): void => {
       if (over) return;
-      // A connection that a fault has silenced may be taken for up until its silence counts, and for failed right after.
+      // A connection silenced by a fault may look up until its timeout, and failed right after.
       const isOfFaults =
         this.#time.nowMs >= this.#healedMs && this.#time.nowMs < this.#healedMs + silenceOfFaultsMs;
       if (!isOfFaults)
@@ -379,7 +378,7 @@ class Simulation {
     await runTrial(trial, [first, second], ground);
   }
 
-  /** Linearizable keys, which have checkers of their own, or all others. */
+  /** Returns either the linearizable keys, which have their own checkers, or all other keys. */
   #keys(areLinearizable = false): readonly KeyName[] {
     const keys = new Map<string, KeyName>();
     for (const client of this.#plan.clients) {
@@ -391,7 +390,7 @@ class Simulation {
 
   #makeHistory(): RunHistory {
     const keys: KeyHistory[] = [];
-    // The storage formats of linearizable buckets and of groups, which scanners write, include that of data types.
+    // The storage formats for linearizable buckets and for key groups (which scanners write) include CRDT support.
     const { clients, scanners = 0 } = this.#plan;
     const mayBeCounter =
       scanners > 0 || clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
@@ -407,7 +406,7 @@ class Simulation {
         key,
         ...observed,
         mayBeCounter,
-        // Its writes are in no history, and all that is checked of it is that its replicas end equal.
+        // This key's writes aren't in the history, so only its convergence is checked.
         ...(key === fleetingKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,
       });
@@ -452,7 +451,7 @@ function countAttempts(history: RunHistory): AttemptCounts {
   return counts;
 }
 
-/** Each life of a process runs one of the two: a cluster in the midst of an upgrade, and of the way back. */
+/** Picks a release for each process start, which simulates both upgrades and rollbacks. */
 async function eitherRelease({ seed }: SeedPlan): Promise<ProgramOf> {
   // Consecutive seeds start from different releases.
   const earlier = untaggedReleases[seed % untaggedReleases.length] as string;

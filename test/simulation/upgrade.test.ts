@@ -16,7 +16,7 @@ import { type NodeProgram, releasedProgram, thisRelease } from './world/node-pro
 const needsHistory = { tags: 'slow' };
 
 test.each([1, 2, 3, 4])(
-  'processes that change between an earlier release and this one keep every promise: seed %i',
+  'switching between an earlier release and this one keeps every guarantee: seed %i',
   needsHistory,
   async (seed) => {
     const { violations, crash, counts } = await runSeed(planOf(seed, 'upgrade'));
@@ -32,7 +32,7 @@ const nextRelease: NodeProgram = {
   startNode: (config, overrides) => thisRelease.startNode(config, { ...overrides, newestFormat: nextFormat }),
 };
 
-test('a new storage format is taken when the last node can read it, and then there is no way back', async () => {
+test('adopts a new storage format once every node supports it, and then rejects downgrades', async () => {
   const plan = planOf(5, 'quiet');
   const { nodes } = plan;
   const restarts = nodes.map(
@@ -51,7 +51,7 @@ test('a new storage format is taken when the last node can read it, and then the
     { ...plan, profile: 'mixed', trial: undefined, faults: [...restarts, back] },
     {
       trace: { add: ({ atMicros, at, text }) => told.push({ atMs: atMicros / 1_000, at, text }) },
-      // The third life goes back, is refused its own data, and the node is upgraded again.
+      // The third start is a downgrade, which rejects the data. The node is then upgraded again.
       programOf: (_, life) => (life === 1 || life === 3 ? thisRelease : nextRelease),
     },
   );
@@ -65,7 +65,7 @@ test('a new storage format is taken when the last node can read it, and then the
   expect(rejected.map(({ at }) => at)).toEqual(['n1']);
 });
 
-test('a node that was down may come back with its earlier release, though the others have been upgraded since', async () => {
+test('a node that was down can return on its old release after its peers have upgraded', async () => {
   const plan = planOf(5, 'quiet');
   const [first, ...others] = plan.nodes as [string, ...string[]];
   const faults: FaultPlan[] = [
@@ -98,14 +98,14 @@ test('a node that was down may come back with its earlier release, though the ot
   expect(told.filter((text) => text.includes('starts, life 3'))).toHaveLength(1);
 });
 
-/** Commits of main that count as released, too. Their nodes read storage formats up to 2 and up to 3. */
+/** Untagged commits that also count as releases. They read storage formats up to 2 and 3. */
 const releasedFromMain = [
   '58bcebde38ce1f26976a863567398bd9cdede3ca',
   '41ade2e02b4d0abd00727365840374ccab907a4b',
 ];
 
 test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
-  'epochs are closed when the last node that runs %s was upgraded, and not before',
+  'compaction starts only after the last node on %s is upgraded',
   needsHistory,
   async (commit) => {
     const earlier = await releasedProgram(commit);
@@ -120,7 +120,7 @@ test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
         downMs: 100,
       }),
     );
-    // The first node goes back once, in the midst of it.
+    // The first node is rolled back once during the upgrade.
     faults.push({ id: 99, atMs: 6_000, kind: 'restart', node: 'n1', downMs: 100 });
     faults.push({ id: 100, atMs: 8_000, kind: 'restart', node: 'n1', downMs: 100 });
     const told: { readonly atMs: number; readonly at: string; readonly text: string }[] = [];
@@ -143,7 +143,7 @@ test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
 );
 
 test.each(releases)(
-  'the configuration that nodes compare is the same text as in release %s',
+  'the configuration text that nodes compare matches release %s',
   needsHistory,
   async (release) => {
     const checkout = await checkoutOfRelease(releaseCommits[release]);

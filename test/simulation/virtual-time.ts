@@ -1,9 +1,9 @@
-/** Lets virtual time pass until something has come true. */
+/** Advances virtual time until a condition holds. */
 
 import type { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import { eventKind } from './world/world.ts';
 
-/** A promise of progress that was not kept. */
+/** The cluster failed to make progress in time. */
 export class LivenessFailure extends Error {
   override readonly name = 'LivenessFailure';
 }
@@ -12,7 +12,7 @@ export class VirtualTime {
   readonly #scheduler: Scheduler;
   readonly #owner: EventOwner;
 
-  /** `owner`: of the events that only make time pass. */
+  /** `owner` owns the events that only advance time. */
   constructor(scheduler: Scheduler, owner: EventOwner) {
     this.#scheduler = scheduler;
     this.#owner = owner;
@@ -22,7 +22,7 @@ export class VirtualTime {
     return this.#scheduler.nowMicros / 1000;
   }
 
-  /** Throws LivenessFailure after `boundMs` of virtual time. */
+  /** Throws LivenessFailure if the condition doesn't hold by `boundMs`. */
   async until(
     condition: () => boolean,
     boundMs: number,
@@ -30,7 +30,7 @@ export class VirtualTime {
     why: () => string | undefined = () => undefined,
   ): Promise<void> {
     const boundMicros = boundMs * 1000;
-    // Something always happens, so that time can pass.
+    // Keep an event scheduled, so that time always advances.
     const tick = (): void => {
       if (!reached)
         this.#scheduler.at(this.#scheduler.nowMicros + 50_000, this.#owner, eventKind.client, tick);
@@ -42,14 +42,14 @@ export class VirtualTime {
       if (!reached && this.#scheduler.nowMicros > boundMicros) {
         const reason = why();
         throw new LivenessFailure(
-          `${what} within ${Math.round(boundMs)} ms of virtual time: not so${reason === undefined ? '' : `, ${reason}`}`,
+          `timed out at ${Math.round(boundMs)} ms of virtual time waiting until ${what}${reason === undefined ? '' : `, ${reason}`}`,
         );
       }
       return reached;
     });
   }
 
-  /** Computed again only after so much virtual time: for what costs more than an event. */
+  /** Caches an expensive computation for `everyMs` of virtual time. */
   seldom<T>(everyMs: number, compute: () => T): () => T {
     let nextMs = 0;
     let last: T;

@@ -1,4 +1,4 @@
-/** The watchers of a run: they follow the buckets from the beginning, and in the end each of them has to know what is there. */
+/** Runs the watchers, and checks at the end that each one knows the final state. */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
 import type { HistoryRecorder } from '../workload/history-recorder.ts';
@@ -12,7 +12,7 @@ import { eventKind, type World } from './world/world.ts';
 
 export interface WatchersDependencies {
   readonly plan: SeedPlan;
-  /** Those that are checked. */
+  /** The keys to check. */
   readonly keys: readonly KeyName[];
   readonly cluster: Cluster;
   readonly recorder: HistoryRecorder;
@@ -23,17 +23,17 @@ export interface WatchersDependencies {
   readonly randomFor: World['randomFor'];
 }
 
-/** Changes of before the end are told by then, also to those who have to begin anew. */
+/** The time in which watchers must catch up, even if they have to start over. */
 const knownWithinMs = 40_000;
-/** Calls of watchers end on their own, and so do the questions of nodes that follow others. */
+/** Watch calls, and the peer requests behind them, end on their own within this time. */
 const stoppedWithinMs = 20_000;
-/** What watchers know is compared so often. */
+/** The interval between checks of the watchers' state. */
 const lookMs = 100;
 
 export class Watchers {
   readonly #deps: WatchersDependencies;
   readonly #watchers: readonly Watcher[];
-  /** By watcher, when it begins. The others begin with the run. */
+  /** The start times of the watchers that start late. */
   readonly #laterMs = new Map<Watcher, number>();
   #isStopped = false;
 
@@ -63,17 +63,17 @@ export class Watchers {
     }
   }
 
-  /** Resolves when none of them has a call under way. */
+  /** Resolves when no call is in flight. */
   async stop(): Promise<void> {
     const { time } = this.#deps;
     this.#isStopped = true;
     for (const watcher of this.#watchers) watcher.stop();
     if (this.#watchers.length === 0) return;
     const areStopped = (): boolean => this.#watchers.every(({ isUnderWay }) => !isUnderWay);
-    await time.until(areStopped, time.nowMs + stoppedWithinMs, 'the calls of all watchers end');
+    await time.until(areStopped, time.nowMs + stoppedWithinMs, 'all watchers stop');
   }
 
-  /** They go on behind their tokens. All replicas are equal by now, so each watcher comes to know what they hold. */
+  /** Resumes the watchers from their tokens, and checks that they catch up with the converged replicas. */
   async end({ memoryLosses }: Pick<RunHistory, 'memoryLosses'>): Promise<readonly Violation[]> {
     const { time, cluster } = this.#deps;
     if (this.#watchers.length === 0) return [];
@@ -93,7 +93,6 @@ export class Watchers {
     return this.#watchers.flatMap(({ watched }) => watched.proven(memoryLosses));
   }
 
-  /** For the summary of a run. */
   get counts(): { readonly changes: number; readonly gaps: number } {
     const sum = (pick: (watcher: Watcher) => number): number =>
       this.#watchers.reduce((total, watcher) => total + pick(watcher), 0);

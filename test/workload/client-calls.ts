@@ -1,7 +1,4 @@
-/**
- * A client's calls: each is in the history before it is sent and when it has come back, and what its answer teaches is
- * remembered for the key.
- */
+/** Sends a client's requests, records each one and its response in the history, and updates the client's view of the key. */
 
 import { assert } from '../../src/core/assert.ts';
 import { toHex } from '../../src/core/bytes.ts';
@@ -30,7 +27,7 @@ import { KnownKey } from './known-key.ts';
 export interface ClientCallsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly recorder: HistoryRecorder;
-  /** One for each node. */
+  /** One per node. */
   readonly transports: readonly ClientTransport[];
   readonly random: SeededRandom;
 }
@@ -39,7 +36,7 @@ export type Reply =
   | { readonly kind: 'done'; readonly context: HeldContext }
   | ({ readonly kind: 'failed' } & CallFailure);
 
-/** gRPC's INTERNAL: an answer that no correct server gives. */
+/** The gRPC code INTERNAL, used for responses that a correct server never sends. */
 const codeInternal = 13;
 
 export class ClientCalls {
@@ -48,7 +45,6 @@ export class ClientCalls {
   readonly transports: readonly ClientTransport[];
   readonly keys: readonly KnownKey[];
   readonly recorder: HistoryRecorder;
-  /** As the plan says it. */
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -80,27 +76,27 @@ export class ClientCalls {
     this.#env = dependencies.env;
   }
 
-  /** How many attempts this client has made. */
+  /** The number of attempts made so far. */
   get begun(): number {
     return this.#begun;
   }
 
-  /** How many the plan leaves it. */
+  /** The number of attempts left in the plan. */
   get remaining(): number {
     return this.#operations - this.#begun;
   }
 
-  /** A text that no other write has: the client, and how many values it has made. */
+  /** Returns a unique value, made of the client's name and a counter. */
   nextValue(): string {
     return `${this.name}/${++this.#values}`;
   }
 
-  /** A number for a request id that this client has not used yet. */
+  /** Returns an unused number for a request ID. */
   nextRequest(): number {
     return ++this.#requests;
   }
 
-  /** Ends pauses from now on. */
+  /** Skips all further pauses. */
   stop(): void {
     this.#stopped = true;
     this.#wake?.();
@@ -141,14 +137,14 @@ export class ClientCalls {
       case 'touch': {
         const result = await through.touch(touchMessage(intended), intended);
         if (result.kind === 'failed') return this.#writeEnded(intended, attempt, result);
-        // Touch does not name the version that it made.
+        // A touch response has no dot.
         const response: ReplicaWriteResponse = { ...result.response, dot: undefined };
         return this.#writeEnded(intended, attempt, { kind: 'answered', response });
       }
     }
   }
 
-  /** Sends an update. Its profile keeps the log, because values that merge by themselves have no versions. */
+  /** Sends a CRDT update. The profile records it, because CRDTs have no versions. */
   update(
     request: UpdateRequest,
     through: ClientTransport,
@@ -158,16 +154,16 @@ export class ClientCalls {
     return through.update(request, { timeoutMs });
   }
 
-  /** For operations whose profile keeps the log. */
+  /** Counts an operation that the profile records itself. */
   counted<Result>(call: Promise<Result>): Promise<Result> {
     this.#begun++;
     return call;
   }
 
-  /** Asks what became of a write; that it cannot tell is no failure worth writing down. True: it has happened. */
+  /** Looks up a write's outcome, and returns true if it was applied. A failed lookup is not recorded. */
   async wasApplied(intended: IntendedWrite, through: ClientTransport): Promise<boolean> {
     const { known, requestId } = intended;
-    assert(requestId !== undefined, 'only writes with a request id have an outcome to ask for');
+    assert(requestId !== undefined, 'an outcome lookup requires a request ID');
     const result = await through.writeOutcome(
       { key: keyOf(known), requestId, options: undefined },
       { timeoutMs: intended.timeoutMs },
@@ -175,12 +171,12 @@ export class ClientCalls {
     if (result.kind === 'failed') return false;
     const context = this.recorder.open(known.name, result.response.context);
     const applied = result.response.dot !== undefined;
-    // It may be of siblings that nobody read: good for `min_context` and for a put that wants them all gone.
+    // The context may cover unread siblings, so it suits only `min_context` and puts that replace all siblings.
     if (applied) known.learnWrite(context);
     return applied;
   }
 
-  /** Reads of one batch share everything but the key. */
+  /** All reads in a batch must have the same options. */
   async batchRead(
     keys: readonly KnownKey[],
     options: Omit<IntendedRead, 'known'>,
@@ -205,10 +201,7 @@ export class ClientCalls {
     });
   }
 
-  /**
-   * `options`: for items that have none of their own. `ownOptions` has one entry an item. The items' request ids must be
-   * those that follow from that of the batch.
-   */
+  /** `options` applies to the items for which `ownOptions` is false. The items' request IDs must be derived from the batch's ID. */
   async batchWrite(
     items: readonly IntendedWrite[],
     options: WriteOptions,
@@ -233,7 +226,7 @@ export class ClientCalls {
     });
   }
 
-  /** `ownTimeouts` has one entry an operation: whether it says how long it may take. */
+  /** `ownTimeouts` says for each operation whether it has its own timeout. */
   async pipeline(
     intended: readonly (IntendedRead | IntendedWrite)[],
     ownTimeouts: readonly boolean[],
@@ -257,7 +250,7 @@ export class ClientCalls {
     return endings.map((ended, index) => replies[index] ?? ended(missing(end)));
   }
 
-  /** Begins an operation of either kind; the result takes how it ended. */
+  /** Records the start of a read or write, and returns a callback for its result. */
   #beginEither(
     intended: IntendedRead | IntendedWrite,
     through: ClientTransport,
@@ -337,18 +330,18 @@ export class ClientCalls {
   }
 }
 
-/** What the writer can have seen of the key. A token of another key tells it nothing about this one. */
+/** Returns what the writer has seen of the key. Another key's token counts as nothing. */
 function seenBefore({ causality }: IntendedWrite): WriteAttempt['context'] {
   if (causality.kind === 'context') return causality.context.seen;
   return causality.kind === 'bad-context' ? { clock: [], dots: [] } : undefined;
 }
 
 function at<T>(items: readonly T[], index: number): T {
-  assert(index >= 0 && index < items.length, `an answer to item ${index}, which nobody asked for`);
+  assert(index >= 0 && index < items.length, `unexpected response for item ${index}`);
   return items[index] as T;
 }
 
-/** How an item of a stream ended. */
+/** Returns the result of one item in a stream. */
 function itemResult<A>(status: ItemStatus | undefined, response: A | undefined): CallResult<A> {
   if (status !== undefined) {
     return { kind: 'failed', code: status.code, message: status.message, detail: status.detail };
@@ -357,13 +350,18 @@ function itemResult<A>(status: ItemStatus | undefined, response: A | undefined):
   return {
     kind: 'failed',
     code: codeInternal,
-    message: 'an item with neither answer nor status',
+    message: 'the item has neither a response nor a status',
     detail: undefined,
   };
 }
 
-/** How an item ended that had no answer when the stream ended. */
+/** Returns the result of an item that had no response when the stream ended. */
 function missing(end: CallResult<undefined>): CallResult<never> {
   if (end.kind === 'failed') return end;
-  return { kind: 'failed', code: codeInternal, message: 'the stream ended without it', detail: undefined };
+  return {
+    kind: 'failed',
+    code: codeInternal,
+    message: 'the stream ended without a response for this item',
+    detail: undefined,
+  };
 }

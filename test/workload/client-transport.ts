@@ -1,6 +1,6 @@
 /**
- * How a client of a test reaches a node: over sockets in a chaos run, over the simulated network in the simulator. The
- * messages are those of the public API, and are encoded in both.
+ * The interface between a test client and a node. Chaos runs use sockets, and the simulator uses its own network. Both encode the
+ * messages of the public API.
  */
 
 import type {
@@ -25,7 +25,7 @@ import type {
 } from '../../src/gen/kindred/v1/kv.ts';
 import type { ErrorDetail } from '../../src/gen/kindred/v1/types.ts';
 
-/** How a call ended, as a client of any language sees it. */
+/** The result of a call, as the client sees it. */
 export type CallResult<Response> =
   | { readonly kind: 'answered'; readonly response: Response }
   | {
@@ -33,7 +33,7 @@ export type CallResult<Response> =
       /** gRPC status code. */
       readonly code: number;
       readonly message: string;
-      /** Absent where the failure is the client library's own: a broken connection, or its deadline. */
+      /** Absent if the failure came from the client library, such as a broken connection or a deadline. */
       readonly detail: ErrorDetail | undefined;
     };
 
@@ -41,7 +41,7 @@ export interface CallOptions {
   readonly timeoutMs: number;
 }
 
-/** A connection to one node. No method ever rejects, and each resolves soon after its time-out at the latest. */
+/** A connection to one node. Methods never reject, and resolve shortly after their timeout at the latest. */
 export interface ClientTransport {
   readonly node: string;
   get(request: GetRequest, options: CallOptions): Promise<CallResult<GetResponse>>;
@@ -53,7 +53,7 @@ export interface ClientTransport {
     request: GetWriteOutcomeRequest,
     options: CallOptions,
   ): Promise<CallResult<GetWriteOutcomeResponse>>;
-  /** `onItem` hears of each answer as it comes; the result is how the whole call ended. */
+  /** Calls `onItem` for each response, and resolves with the status of the whole call. */
   batchGet(
     request: BatchGetRequest,
     options: CallOptions,
@@ -64,7 +64,7 @@ export interface ClientTransport {
     options: CallOptions,
     onItem: (item: BatchWriteResponse) => void,
   ): Promise<CallResult<undefined>>;
-  /** Sends the operations as one pipeline and half-closes; `onResult` hears of each result as it comes. */
+  /** Sends the operations as one pipeline, half-closes it, and calls `onResult` for each result. */
   pipeline(
     operations: readonly Operation[],
     options: CallOptions,

@@ -33,7 +33,7 @@ interface Run {
   readonly attempts: readonly Attempt[];
   readonly writes: readonly WriteAttempt[];
   readonly reads: readonly ReadAttempt[];
-  /** Every version that the store made: its dot, and the text of its value. */
+  /** The value of every version that the store created, by dot. */
   readonly made: ReadonlyMap<string, string | undefined>;
   readonly recorder: HistoryRecorder;
   readonly clients: readonly WorkloadClient[];
@@ -46,7 +46,7 @@ function planOf(profile: ClientProfile, over: Partial<ClientPlan> = {}): ClientP
   return { name: profile, seed: 1, operations: 300, profile, pauseMs: 20, keys: siblingKeys, ...over };
 }
 
-/** Moves time until it is over. */
+/** Advances time until the promise settles. */
 async function settled(env: FakeEnv, over: Promise<unknown>, withinMs = 2_000_000): Promise<void> {
   let isOver = false;
   const ended = over.finally(() => {
@@ -54,7 +54,7 @@ async function settled(env: FakeEnv, over: Promise<unknown>, withinMs = 2_000_00
   });
   const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
   for (let ms = 0; !isOver; ms++) {
-    if (ms > withinMs) throw new Error('the clients do not end');
+    if (ms > withinMs) throw new Error('the clients did not finish');
     env.advance(1);
     await tick();
   }
@@ -99,7 +99,7 @@ async function run(plans: readonly ClientPlan[], lossPercent = 4): Promise<Run> 
   };
 }
 
-/** That the history is complete, and says what the store did. */
+/** Checks that the history is complete and matches what the store did. */
 function expectTruth({ attempts, writes, reads, made, recorder, clients, store }: Run): void {
   expect(store.incidents).toEqual([]);
   expect(recorder.underWay).toBe(0);
@@ -107,7 +107,7 @@ function expectTruth({ attempts, writes, reads, made, recorder, clients, store }
   for (const client of clients) {
     const own = attempts.filter((attempt) => attempt.client === client.plan.name);
     expect(own.length).toBe(client.operations);
-    // The last turn may go a little further.
+    // The last step may exceed the limit slightly.
     expect(own.length).toBeGreaterThanOrEqual(client.plan.operations);
     expect(own.length).toBeLessThan(client.plan.operations + 30);
   }
@@ -139,7 +139,7 @@ function expectTruth({ attempts, writes, reads, made, recorder, clients, store }
       if (value !== undefined) expect(made.get(name)).toBe(value);
     }
   }
-  // Values name their write: another write never has the same.
+  // Every write has a unique value.
   const writeOfValue = new Map<string, number>();
   for (const { value, write } of writes) {
     if (value === undefined) continue;
@@ -159,7 +159,7 @@ function share<T>(items: readonly T[], is: (item: T) => boolean): number {
   return items.filter(is).length / items.length;
 }
 
-/** What its name promises of each profile. Updates are in a log of their own: see `updates-count`. */
+/** The expected behavior of each profile. CRDT updates have their own log (see `updates-count`). */
 const promises: Readonly<
   Record<Exclude<ClientProfile, 'updater' | 'linearizer' | 'counter' | 'poller'>, (run: Run) => void>
 > = {
@@ -170,7 +170,7 @@ const promises: Readonly<
       ),
     ).toBe(true);
     expect(reads.every(({ level }) => level === 'quorum')).toBe(true);
-    // One write at a time and key, and reads beside it.
+    // One write per key at a time, with concurrent reads.
     const byWrite = new Map<number, { from: number; to: number }>();
     for (const { write, key, invokedMs, returnedMs } of writes) {
       const span = byWrite.get(write) ?? { from: invokedMs, to: returnedMs };
@@ -212,7 +212,7 @@ const promises: Readonly<
     const first = (repeat: WriteAttempt): WriteAttempt =>
       writes.find(({ id }) => id === repeat.write) as WriteAttempt;
     expect(repeats.some((repeat) => repeat.node !== first(repeat).node)).toBe(true);
-    // At the same time, and after the first had failed.
+    // Retries occur both concurrently and after a failure.
     expect(repeats.some((repeat) => repeat.invokedMs < first(repeat).returnedMs)).toBe(true);
     expect(repeats.some((repeat) => repeat.invokedMs > first(repeat).returnedMs)).toBe(true);
     expect(writes.some(({ outcome }) => outcome.kind === 'done' && outcome.replayed)).toBe(true);
@@ -253,7 +253,7 @@ const promises: Readonly<
   },
 };
 
-/** Attempts that began in one instant. */
+/** Returns the most attempts that started at the same instant. */
 function mostAtOnce(attempts: readonly Attempt[]): number {
   const counts = new Map<number, number>();
   for (const { invokedMs } of attempts) counts.set(invokedMs, (counts.get(invokedMs) ?? 0) + 1);
@@ -261,7 +261,7 @@ function mostAtOnce(attempts: readonly Attempt[]): number {
 }
 
 for (const profile of Object.keys(promises) as (keyof typeof promises)[]) {
-  test(`${profile}: the history is complete and true, and the client does what its profile says`, async () => {
+  test(`${profile}: the history is accurate, and the client follows its profile`, async () => {
     const done = await run([planOf(profile, { operations: 400 })]);
     expectTruth(done);
     promises[profile](done);
@@ -276,7 +276,7 @@ const everybody: readonly ClientPlan[] = (Object.keys(promises) as ClientProfile
   }),
 );
 
-test('many clients at the same keys: siblings stay few, all levels and durabilities occur', async () => {
+test('many clients on shared keys keep few siblings and use all levels and durabilities', async () => {
   const done = await run(everybody);
   expectTruth(done);
   const { writes, reads } = done;
@@ -291,14 +291,14 @@ test('many clients at the same keys: siblings stay few, all levels and durabilit
   expect(share(writes, ({ outcome }) => outcome.kind === 'done')).toBeGreaterThan(0.75);
 });
 
-test('the same seeds and the same answers give the same history', async () => {
+test('the same seeds and responses give the same history', async () => {
   const [first, second] = [await run(everybody), await run(everybody)];
   expect(second.attempts).toEqual(first.attempts);
   const other = await run([...everybody.slice(1), planOf('register', { seed: 5, operations: 150 })]);
   expect(other.attempts).not.toEqual(first.attempts);
 });
 
-test('a client without end stops when it is told to', async () => {
+test('an unlimited client stops on request', async () => {
   const env = new FakeEnv();
   const store = new InProcessStore(env, new SeededRandom(7), {
     clusterId: 'test',
@@ -317,7 +317,7 @@ test('a client without end stops when it is told to', async () => {
   expect(recorder.underWay).toBe(0);
 });
 
-test('final reads try again until every key was read through every node, or time is over', async () => {
+test('final reads retry until every key is read through every node or time runs out', async () => {
   const done = await run([planOf('mixed', { operations: 60, keys })], 30);
   const { env, recorder, transports, store } = done;
   const options = { withinMs: 60_000, timeoutMs: 200 };

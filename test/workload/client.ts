@@ -1,6 +1,6 @@
 /**
- * One client of a test: does as its plan says until it has done enough, and writes down all that it sees. Its decisions
- * follow from its own stream of chance and the answers that it gets, so the same answers give the same client.
+ * A test client that follows its plan and records everything that it sees. Its decisions depend only on its own random stream and
+ * the responses that it gets.
  */
 
 import type { Env } from '../../src/env/env.ts';
@@ -28,7 +28,7 @@ import { updaterTurn } from './profiles/updater-profile.ts';
 export interface WorkloadClientDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly recorder: HistoryRecorder;
-  /** One for each node: a client knows them all. */
+  /** One per node. */
   readonly transports: readonly ClientTransport[];
 }
 
@@ -63,25 +63,25 @@ export class WorkloadClient {
     this.#pauseBound = 2 * plan.pauseMs + 1;
   }
 
-  /** Attempts begun so far: retries count. */
+  /** The number of attempts started, including retries. */
   get operations(): number {
     return this.#calls.begun;
   }
 
-  /** Resolves when the client has done its operations, or was stopped, and nothing of its own is under way. */
+  /** Resolves when the client has finished or been stopped, and has no calls in flight. */
   async run(): Promise<void> {
     const calls = this.#calls;
     const turn = turnOf[this.plan.profile];
-    // Clients that all begin at once would march in step.
+    // Stagger the start, so that clients don't run in lockstep.
     await calls.pause(this.#random.below(this.#pauseBound));
     while (calls.remaining > 0 && !calls.stopped) {
       await turn(calls);
-      // Never without a pause: where nobody listens, calls fail at once.
+      // Always pause, because calls to a node that is down fail immediately.
       await calls.pause(1 + this.#random.below(this.#pauseBound));
     }
   }
 
-  /** Ends the client after what it is at. `run` then resolves. */
+  /** Stops the client after its current step. */
   stop(): void {
     this.#calls.stop();
   }

@@ -1,6 +1,6 @@
 /**
- * A client that exports a bucket again and again, through any node and any fault, and imports what it got under other names. It keeps what it has
- * sent, and what it was told of it.
+ * A client that repeatedly exports a bucket through any node and imports the records under other keys. It tracks what it sent and
+ * what was acknowledged.
  */
 
 import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
@@ -35,15 +35,15 @@ export interface ExporterDependencies {
   readonly env: Pick<Env, 'timers'>;
   readonly random: SeededRandom;
   readonly sent: SentRecords;
-  /** One to each member. The list follows the members. */
+  /** One per member, updated as the membership changes. */
   readonly transports: readonly ExportingTransport[];
 }
 
-/** What was sent under one name. */
+/** The records imported into one key. */
 export interface SentRecord {
-  /** The merge of all. */
+  /** The merge of all records sent. */
   readonly all: VersionedRecord;
-  /** The merge of those that are part of what is stored, as the answers say. */
+  /** The merge of the records that were acknowledged as stored. */
   readonly merged: VersionedRecord;
 }
 
@@ -52,11 +52,11 @@ const copyMark = 'copy of ';
 const noBytes = new Uint8Array(0);
 const nothing: VersionedRecord = { clock: [], versions: [] };
 
-/** What the exporters of a run have sent. */
+/** The records that all exporters of a run have imported. */
 export class SentRecords {
   readonly #records = new Map<string, SentRecord>();
 
-  /** By the names of the keys that were copied. */
+  /** Indexed by source key. */
   get all(): ReadonlyMap<string, SentRecord> {
     return this.#records;
   }
@@ -80,7 +80,7 @@ export class Exporter {
     return this.#isUnderWay;
   }
 
-  /** Until `stop`. Resolves when nothing is under way. */
+  /** Runs until `stop`, and resolves when no call is in flight. */
   async run(): Promise<void> {
     this.#isUnderWay = true;
     while (!this.#isStopped) {
@@ -96,7 +96,7 @@ export class Exporter {
     this.#isStopped = true;
   }
 
-  /** All records of the bucket by the names of their keys, or what has come when the client is stopped. */
+  /** Returns the bucket's records by key. The result is partial if the client is stopped. */
   async export(
     isWanted: () => boolean = () => !this.#isStopped,
   ): Promise<ReadonlyMap<string, VersionedRecord>> {
@@ -138,7 +138,7 @@ export class Exporter {
   }
 }
 
-/** The key that holds the copies of this one. */
+/** Returns the key into which `name` is imported. */
 export function copyOf(name: string): string {
   return copyMark + name;
 }

@@ -1,5 +1,3 @@
-/** The last look: every key at ALL, once the faults are over. */
-
 import type { Env } from '../../src/env/env.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -12,24 +10,24 @@ import type { KnownKey } from './known-key.ts';
 export interface FinalReadsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly recorder: HistoryRecorder;
-  /** Each key is read through every one of them. */
+  /** Each key is read through every transport. */
   readonly transports: readonly ClientTransport[];
 }
 
 export interface FinalReadsOptions {
-  /** A key that could not be read by then is given up. */
+  /** The time limit for reading all keys. */
   readonly withinMs: number;
-  /** Of one read. Default 2,000. */
+  /** The timeout of one read. Defaults to 2,000. */
   readonly timeoutMs?: number;
-  /** Keys read at once. Default 16. */
+  /** Defaults to 16. */
   readonly concurrency?: number;
-  /** Name in the history. Default `final`. */
+  /** The client's name in the history. Defaults to `final`. */
   readonly client?: string;
-  /** Default ALL. What is read at QUORUM is a read like any other, and not marked `final`. */
+  /** Defaults to ALL. Reads at QUORUM are not marked `final`. */
   readonly level?: 'quorum' | 'all';
 }
 
-/** A key that could not be read at ALL through a node in time. */
+/** A key that could not be read through a node in time. */
 export interface UnreadKey extends KeyName {
   readonly node: string;
 }
@@ -37,8 +35,8 @@ export interface UnreadKey extends KeyName {
 const retryMs = 100;
 
 /**
- * Reads every key at ALL through every transport, again and again until it succeeds or the time is over; failed tries are in
- * the history too, all marked `final`. Returns what could not be read.
+ * Reads every key through every transport after the faults, retrying until the time limit. Failed attempts are recorded too.
+ * Returns the keys that could not be read.
  */
 export async function finalReads(
   keys: readonly KeyName[],

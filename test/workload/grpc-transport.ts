@@ -1,6 +1,6 @@
 /**
- * A client's connection to a real node, on grpc-js. The deadline goes to the server as gRPC's own, so that it answers in
- * time and says what became of a write; a guard of our own comes after it, for a connection that hangs.
+ * A grpc-js connection to a real node. Calls carry a gRPC deadline, so that the server can report a write's outcome in time. A
+ * slightly longer local timeout handles connections that hang.
  */
 
 import { credentials, Client as GrpcClient, Metadata, type ServiceError, status } from '@grpc/grpc-js';
@@ -33,19 +33,19 @@ import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
 
 export interface GrpcTransportOptions {
-  /** The node's id, for the history. */
+  /** The node's ID, for the history. */
   readonly node: string;
-  /** `host:port` of its client port, or of a proxy before it. */
+  /** The `host:port` of the node's client port or its proxy. */
   readonly address: string;
 }
 
-/** The machine's own: `systemEnv()`. */
+/** Usually `systemEnv()`. */
 export interface GrpcTransportEnv {
   readonly clock: Pick<Clock, 'wallMicros'>;
   readonly timers: Timers;
 }
 
-/** What an ended call leaves: what the server said, or the library. */
+/** The status of a finished call, from the server or the library. */
 type Ending = Pick<ServiceError, 'code' | 'details' | 'metadata'>;
 
 interface MessageCodec<T> {
@@ -63,21 +63,21 @@ interface OpenCall {
   cancel(): void;
 }
 
-/** The guard waits so much longer than gRPC's own deadline, whose answer says more. */
+/** How long the local timeout waits past the gRPC deadline, whose error is more informative. */
 const guardMs = 500;
 const operationsPerMessage = 4;
 
 const { methods, fullName } = KeyValueServiceDefinition;
 
 const channelOptions = {
-  // The history has to know every attempt.
+  // The history must include every attempt.
   'grpc.enable_retries': 0,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 200,
-  // A connection of its own for each client of a node, as clients in different processes have.
+  // Give each client its own connection, as if it ran in a separate process.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_receive_message_length': 32 * 1024 * 1024,
-  // Finds out that the other end is gone without a word, before TCP does.
+  // Detect a silently dead peer sooner than TCP would.
   'grpc.keepalive_time_ms': 2_000,
   'grpc.keepalive_timeout_ms': 2_000,
 } as const;
@@ -182,7 +182,7 @@ export class GrpcTransport implements ClientTransport {
         { deadline: this.#deadline(options) },
         (error, response) => {
           if (error !== null) ended.with(failureOf(error));
-          else if (response === undefined) ended.with(ownFailure(status.INTERNAL, 'OK without an answer'));
+          else if (response === undefined) ended.with(ownFailure(status.INTERNAL, 'OK without a response'));
           else ended.with({ kind: 'answered', response });
         },
       ),
@@ -213,12 +213,12 @@ export class GrpcTransport implements ClientTransport {
     });
   }
 
-  /** gRPC wants a time of the wall clock. */
+  /** gRPC deadlines use the wall clock. */
   #deadline({ timeoutMs }: CallOptions): number {
     return this.#clock.wallMicros() / 1_000 + timeoutMs;
   }
 
-  /** Makes a call that ends in time, whatever the connection does. */
+  /** Makes a call that times out even if the connection hangs. */
   #guarded<A>({ timeoutMs }: CallOptions, begin: (ended: CallEnd<A>) => OpenCall): Promise<CallResult<A>> {
     return new Promise((resolve) => {
       const ended = new CallEnd<A>((result) => {
@@ -226,7 +226,7 @@ export class GrpcTransport implements ClientTransport {
         resolve(result);
       });
       const guard = this.#timers.after(timeoutMs + guardMs, () => {
-        ended.with(ownFailure(status.DEADLINE_EXCEEDED, 'nothing came back, not even the deadline'));
+        ended.with(ownFailure(status.DEADLINE_EXCEEDED, 'the call hung past its deadline'));
         call.cancel();
       });
       const call = begin(ended);
@@ -234,7 +234,7 @@ export class GrpcTransport implements ClientTransport {
   }
 }
 
-/** The end of a call, which comes once. */
+/** Completes a call exactly once. */
 class CallEnd<A> {
   #over = false;
   readonly #resolve: (result: CallResult<A>) => void;

@@ -45,7 +45,7 @@ function contextToken(counter: number): Uint8Array {
   return tokens.encode(context, recordKey);
 }
 
-test('an attempt is in the history before it has ended, and of unknown outcome', () => {
+test('records an attempt in flight with an unknown outcome', () => {
   const history = recorder();
   const write = history.beginWrite(put);
   expect(history.underWay).toBe(1);
@@ -55,7 +55,7 @@ test('an attempt is in the history before it has ended, and of unknown outcome',
   expect(history.beginWrite({ ...put, write: 1 })).toMatchObject({ id: 2, write: 1 });
 });
 
-test('an answer is written down with what its context says', () => {
+test('records a response with its decoded context', () => {
   const trace: TraceEntry[] = [];
   const history = recorder(trace);
   const write = history.beginWrite(put);
@@ -93,7 +93,7 @@ test('an answer is written down with what its context says', () => {
   at.nowMs = 10;
 });
 
-test('versions of a read: values, deletions, deadlines', () => {
+test('records the values, deletions and expiry times of a read', () => {
   const history = recorder();
   const read = history.beginRead({ ...put, minContext: undefined, final: true });
   history.readResponded(read, {
@@ -145,7 +145,7 @@ test('versions of a read: values, deletions, deadlines', () => {
   });
 });
 
-test('only a server can say that a write was not applied', () => {
+test('only a server can report that a write was not applied', () => {
   const history = recorder();
   const fail = (detail: ErrorDetail | undefined): WriteAttempt['outcome'] => {
     const write = history.beginWrite(put);
@@ -169,7 +169,7 @@ test('only a server can say that a write was not applied', () => {
   expect(fail(unknown)).toEqual({ kind: 'unknown', code: 14, reason: 1, safeToRetry: true, message: 'no' });
 });
 
-test('a token of another key is no context, and an attempt ends once', () => {
+test('rejects the token of another key, and ending an attempt twice', () => {
   const history = recorder();
   expect(() => history.open({ bucket: 'default', key: 'other' }, contextToken(1))).toThrow('invalid');
   const write = history.beginWrite(put);
@@ -179,7 +179,7 @@ test('a token of another key is no context, and an attempt ends once', () => {
   );
 });
 
-test('the dot by which a context grew', () => {
+test('infers the dot that was added to a context', () => {
   const seen = (clock: SeenContext['clock'], dots: readonly string[] = []): SeenContext => ({ clock, dots });
   const before = seen([[1, 1, 3]], ['2/1/7']);
   expect(addedDot(before, seen([[1, 1, 4]], ['2/1/7']))).toBe('1/1/4');

@@ -1,6 +1,6 @@
 /**
- * Writes down what clients do and hear, for the checkers. An attempt is in the history from the moment it is made, with an
- * outcome that nobody knows yet: what never comes back stays so.
+ * Records client requests and responses for the checkers. An attempt is recorded when it starts, and its outcome stays unknown
+ * until a response arrives.
  */
 
 import { assert } from '../../src/core/assert.ts';
@@ -35,45 +35,44 @@ import { contextTokens } from '../support/context-tokens.ts';
 import { recordKeyOfText } from './key-text.ts';
 import { valueText } from './value-text.ts';
 
-/** A failure as it reached the client. */
 export interface CallFailure {
   readonly code: number;
   readonly message: string;
-  /** Absent: no server said it. */
+  /** Absent if the failure didn't come from a server. */
   readonly detail: ErrorDetail | undefined;
 }
 
-/** The answer to a write, of whatever kind. */
+/** The response to any kind of write. */
 export interface ReplicaWriteResponse {
-  /** Touch does not tell; neither does it where it found nothing. */
+  /** Absent for a touch. */
   readonly dot: WireDot | undefined;
   readonly context: Uint8Array;
   readonly report: WriteReport | undefined;
 }
 
-/** A context token with what it says. */
+/** A context token and its decoded contents. */
 export interface HeldContext {
   readonly token: Uint8Array;
   readonly seen: SeenContext;
 }
 
 type Recorded = 'kind' | 'id' | 'invokedMs' | 'returnedMs' | 'outcome';
-/** What a client says of a write that it begins. `write`: the first attempt of the same logical write, if there was one. */
+/** The fields that a client supplies for a new write. For a retry, `write` is the ID of the first attempt. */
 export type BegunWrite = Omit<WriteAttempt, Recorded | 'write'> & { readonly write: number | undefined };
-/** What a client says of a read that it begins. */
+/** The fields that a client supplies for a new read. */
 export type BegunRead = Omit<ReadAttempt, Recorded>;
 
 export interface HistoryRecorderDependencies {
-  /** One clock for all clients. */
+  /** Shared by all clients. */
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  /** Contexts are bound to it. */
+  /** Context tokens are bound to this ID. */
   readonly clusterId: string;
   readonly trace?: Trace | undefined;
-  /** Called when a client hears that its write succeeded, after it was written down. */
+  /** Called after a successful write is recorded. */
   readonly onWriteDone?: ((attempt: WriteAttempt) => void) | undefined;
 }
 
-/** All attempts at one key. */
+/** All attempts on one key. */
 export interface RecordedKey extends KeyName {
   readonly recordKey: Uint8Array;
   readonly attempts: readonly Attempt[];
@@ -83,8 +82,7 @@ interface KeyLog extends RecordedKey {
   readonly attempts: Attempt[];
 }
 
-/** The server said nothing, and nothing was heard. */
-const unheard = 'no answer yet';
+const unheard = 'no response yet';
 const codeUnknown = 2;
 
 export class HistoryRecorder {
@@ -103,39 +101,39 @@ export class HistoryRecorder {
     this.#onWriteDone = onWriteDone;
   }
 
-  /** Every key that an attempt was made at, in the order of the first attempts. */
+  /** Returns the keys in order of first use. */
   keys(): readonly RecordedKey[] {
     return [...this.#keys.values()];
   }
 
-  /** How many attempts have begun. */
+  /** The number of attempts started. */
   get attempts(): number {
     return this.#nextId - 1;
   }
 
-  /** How many of them have not ended. */
+  /** The number of attempts in flight. */
   get underWay(): number {
     return this.#underWay;
   }
 
-  /** What a token from an answer about this key says. Throws when it belongs to another, or is damaged. */
+  /** Decodes a context token. Throws if it is corrupt or belongs to another key. */
   open(name: KeyName, token: Uint8Array): HeldContext {
     const opened = this.#tokens.decode(token, this.#keyLog(name).recordKey, 'context');
     if (opened === undefined) return { token, seen: nothingSeen };
     return { token, seen: { clock: opened.clock.map(entryOf), dots: opened.dots.map(dotName) } };
   }
 
-  /** All updates of values that merge by themselves. */
+  /** All CRDT updates. */
   readonly updates: UpdateAttempt[] = [];
 
-  /** All additions to counters of linearizable keys. */
+  /** All additions to linearizable counters. */
   readonly totals: TotalCall[] = [];
 
   /** All operations on linearizable keys. */
   readonly keyAttempts: KeyAttempt[] = [];
   #keyStates = 0;
 
-  /** A number that no other put of a linearizable key writes. */
+  /** Returns a unique value for a put to a linearizable key. */
   nextKeyState(): KeyState {
     return ++this.#keyStates;
   }
@@ -204,7 +202,7 @@ export class HistoryRecorder {
     return attempt;
   }
 
-  /** Where the answer names no dot, the growth of the context tells it: see `addedDot`. */
+  /** If the response has no dot, it is inferred from the context (see `addedDot`). */
   writeResponded(attempt: WriteAttempt, response: ReplicaWriteResponse): HeldContext {
     const held = this.open(attempt, response.context);
     const { report } = response;
@@ -224,7 +222,7 @@ export class HistoryRecorder {
       mapNumber: report?.topologyEpoch,
     };
     if (this.#trace !== undefined) {
-      const made = dot ?? (report === undefined ? 'nothing to touch' : 'a version that is not named');
+      const made = dot ?? (report === undefined ? 'nothing to touch' : 'a version with an unknown dot');
       this.#tell(attempt, `done: ${made}${report?.replayed === true ? ' (replayed)' : ''}`);
     }
     this.#onWriteDone?.(attempt);
@@ -252,7 +250,7 @@ export class HistoryRecorder {
     this.#end(attempt);
     attempt.outcome = {
       kind: 'done',
-      // What merges by itself is no version, and `updates-count` looks at it.
+      // CRDT values are not versions, and `updates-count` checks them.
       versions: response.versions.filter(({ body }) => body?.$case !== 'merged').map(seenVersion),
       context: held.seen,
       answered: report.replicasAnswered,
@@ -308,7 +306,7 @@ export class HistoryRecorder {
   }
 }
 
-/** What a client has seen that has seen nothing. */
+/** The empty context. */
 export const nothingSeen: SeenContext = { clock: [], dots: [] };
 
 export function dotName({ replica, epoch, counter }: Dot | WireDot): DotName {
@@ -319,10 +317,9 @@ function entryOf({ replica, epoch, counter }: Dot | WireDot): ClockEntries[numbe
   return [replica, epoch, counter];
 }
 
-/** One version of an answer. */
 export function seenVersion(version: Version): SeenVersion {
   const { body, dot, clock, writtenAt, expireTime } = version;
-  assert(dot !== undefined && writtenAt !== undefined, 'a version without its dot or its time');
+  assert(dot !== undefined && writtenAt !== undefined, 'a version must have a dot and a timestamp');
   return {
     dot: dotName(dot),
     clock: clock?.entries.map(entryOf) ?? [],
@@ -337,8 +334,8 @@ function microsOf({ seconds, nanos }: Timestamp): number {
 }
 
 /**
- * The write by which a context grew. The answer to a write covers what its context covered, and the write: that is how a
- * touch with a context tells its dot. `undefined` where more than one came in, or none.
+ * Returns the one dot that `after` adds to `before`, or `undefined` if it adds none or several. A write's response covers its
+ * context plus the write, so this recovers the dot of a touch.
  */
 export function addedDot(before: SeenContext, after: SeenContext): DotName | undefined {
   let added: DotName | undefined;

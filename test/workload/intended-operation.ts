@@ -1,4 +1,4 @@
-/** What a client is about to do, and the messages that say so. A retry sends the very same message. */
+/** Describes a client's next operation and builds its request. A retry sends an identical message. */
 
 import { blindWrites, durabilities, levelMessage } from '../../src/api/key-value/request-options.ts';
 import { assert } from '../../src/core/assert.ts';
@@ -26,15 +26,14 @@ import { keyFields } from './key-text.ts';
 import type { KnownKey } from './known-key.ts';
 import { valueBytes } from './value-text.ts';
 
-/** How a request says its level: by name, as a number of replicas, or not at all, where the bucket's default is meant. */
+/** How a request specifies its level: by name, as a replica count, or by using the bucket's default. */
 export type LevelForm = 'named' | 'count' | 'default';
 
-/** What a write supersedes. */
 export type IntendedCausality =
   | { readonly kind: 'context'; readonly context: HeldContext }
-  /** A token that must be refused: of another key, or damaged. Its bearer has seen nothing of this key. */
+  /** A token that the server must reject, because it is corrupt or belongs to another key. */
   | { readonly kind: 'bad-context'; readonly token: Uint8Array }
-  /** Touch: whatever is there. */
+  /** For a touch: uses the current version. */
   | { readonly kind: 'found' }
   | {
       readonly kind: 'blind';
@@ -42,32 +41,31 @@ export type IntendedCausality =
       readonly named: boolean;
     };
 
-/** Until when a value lives. */
 export type IntendedExpiry =
   | { readonly kind: 'ttl'; readonly ms: number }
   | { readonly kind: 'default'; readonly ms: number | undefined }
-  /** Touch only. */
+  /** Only for a touch. */
   | { readonly kind: 'never' };
 
 export interface IntendedWrite {
   readonly known: KnownKey;
   readonly action: WriteAttempt['action'];
-  /** Of a put. */
+  /** Set for a put. */
   readonly value: string | undefined;
-  /** The value is filled up to this length. */
+  /** The value is padded to this length. */
   readonly length: number;
   readonly causality: IntendedCausality;
   readonly expiry: IntendedExpiry;
   readonly level: HistoryLevel;
   readonly levelForm: LevelForm;
-  /** Nodes that stand in for replicas that are away may count. */
+  /** True if fallback nodes may count toward the level. */
   readonly sloppy: boolean;
   readonly durability: WriteAttempt['durability'];
-  /** False: the request leaves it to the bucket, whose default it is. */
+  /** False if the request relies on the bucket's default durability. */
   readonly durabilityNamed: boolean;
   readonly requestId: Uint8Array | undefined;
   readonly timeoutMs: number;
-  /** The first attempt of this write, once there is one, where it has a request id. */
+  /** The ID of the first attempt, once a write with a request ID has been sent. */
   firstAttempt: number | undefined;
 }
 
@@ -76,9 +74,9 @@ export interface IntendedRead {
   readonly level: HistoryLevel;
   readonly levelForm: LevelForm;
   readonly minContext: HeldContext | undefined;
-  /** In place of `minContext`: one that must be refused. */
+  /** An invalid token to send instead of `minContext`. */
   readonly badContext: Uint8Array | undefined;
-  /** Fails where there are siblings. */
+  /** True if the read should fail when there are siblings. */
   readonly failsOnConflict: boolean;
   readonly final: boolean;
   readonly timeoutMs: number;
@@ -95,7 +93,7 @@ function strengthMessage(level: HistoryLevel, form: LevelForm): Strength {
   return { $case: 'consistency', value: levelMessage(level) };
 }
 
-/** Levels that are a number of replicas, whatever N is. */
+/** The levels that mean a fixed number of replicas. */
 const replicaCounts: Readonly<Partial<Record<HistoryLevel, number>>> = { one: 1, two: 2, three: 3 };
 
 function keyMessage({ name }: KnownKey): Key {
@@ -103,7 +101,6 @@ function keyMessage({ name }: KnownKey): Key {
   return { bucket: name.bucket === 'default' ? '' : name.bucket, ...keyFields(name.key) };
 }
 
-/** The options of a write, also of a batch of them. */
 export function writeOptionsMessage(
   write: Pick<
     IntendedWrite,
@@ -118,7 +115,6 @@ export function writeOptionsMessage(
   };
 }
 
-/** The options of a read, also of a batch of them. */
 export function readOptionsMessage(read: Omit<IntendedRead, 'known'>): ReadOptions {
   return {
     strength: strengthMessage(read.level, read.levelForm),
@@ -176,7 +172,7 @@ export function deleteMessage(write: IntendedWrite): DeleteRequest {
 
 export function touchMessage(write: IntendedWrite): TouchRequest {
   const { expiry, causality } = write;
-  assert(expiry.kind !== 'default', 'a touch says when the key expires');
+  assert(expiry.kind !== 'default', 'a touch requires an expiry');
   return {
     key: keyMessage(write.known),
     expiry:
@@ -193,7 +189,7 @@ export function touchMessage(write: IntendedWrite): TouchRequest {
   };
 }
 
-/** The write as one of a batch. `ownOptions`: it does not take those of the batch. */
+/** Builds a batch item. If `ownOptions`, it overrides the batch's options. */
 export function mutationMessage(write: IntendedWrite, ownOptions: boolean): Mutation {
   if (write.action === 'delete') {
     const value = deleteMessage(write);
@@ -203,7 +199,7 @@ export function mutationMessage(write: IntendedWrite, ownOptions: boolean): Muta
   return { op: { $case: 'put', value: ownOptions ? value : { ...value, options: undefined } } };
 }
 
-/** The operation as one of a pipeline. `ownTimeout`: it says how long it may take. */
+/** Builds a pipeline operation. If `ownTimeout`, it has its own timeout. */
 export function operationMessage(
   id: number,
   intended: IntendedWrite | IntendedRead,

@@ -1,11 +1,11 @@
-/** How plans and histories write keys: `user:7` is the key 7 in the group "user". */
+/** The key notation of plans and histories: `user:7` is key 7 in the group "user". */
 
 import { groupedRecordKeyOf, recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { Key } from '../../src/gen/kindred/v1/types.ts';
 
 const separator = ':';
 
-/** The key as requests name it. */
+/** Converts a key to request fields. */
 export function keyFields(text: string): Pick<Key, 'key' | 'group' | 'groupKey'> {
   const at = text.indexOf(separator);
   if (at < 0) return { key: Buffer.from(text) };
@@ -16,7 +16,7 @@ export function keyFields(text: string): Pick<Key, 'key' | 'group' | 'groupKey'>
   };
 }
 
-/** `undefined`: the key has none. */
+/** Returns the key's group, if it has one. */
 export function groupOfText(text: string): string | undefined {
   const at = text.indexOf(separator);
   return at < 0 ? undefined : text.slice(0, at);

@@ -1,19 +1,19 @@
-/** What one client knows of one key, from the answers that it got. */
+/** One client's view of one key, built from the responses that it got. */
 
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import type { HeldContext } from './history-recorder.ts';
 
 const earlierMax = 4;
-/** A client that has seen so many siblings resolves them before anything else. */
+/** A client resolves siblings first once it has seen this many. */
 const siblingsTolerated = 6;
-/** A client that has written so often without reading looks first how many there are. */
+/** A client reads the key after this many blind writes. */
 const unreadTolerated = 6;
 
 export class KnownKey {
   readonly name: KeyName;
-  /** Of the last answer. `undefined`: there was none yet. */
+  /** The context of the last response, if any. */
   latest: HeldContext | undefined;
-  /** Of answers before that one, the oldest first: for writers that are behind. */
+  /** Older contexts, oldest first, for simulating stale writers. */
   readonly earlier: HeldContext[] = [];
   #siblings = 0;
   #unread = 0;
@@ -22,12 +22,12 @@ export class KnownKey {
     this.name = name;
   }
 
-  /** True when the versions of the key should be made one. */
+  /** True if the client should resolve the key's siblings. */
   get needsResolving(): boolean {
     return this.#siblings > siblingsTolerated || this.#unread > unreadTolerated;
   }
 
-  /** How many versions the last read found. */
+  /** The number of versions in the last read. */
   get siblings(): number {
     return this.#siblings;
   }
@@ -42,7 +42,7 @@ export class KnownKey {
     this.#learn(context);
   }
 
-  /** A write that may stand beside what is there was sent. */
+  /** Records a write that may have added a sibling. */
   mayHaveAdded(): void {
     this.#unread++;
   }

@@ -1,4 +1,4 @@
-/** How a client draws an operation: levels, durability, time-outs, sizes. Everything that a profile does not decide. */
+/** Randomly chooses the parts of an operation that the profile leaves open, such as level, durability, timeout and size. */
 
 import type { HistoryLevel } from '../checkers/history.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -15,7 +15,7 @@ import type {
 import type { KnownKey } from './known-key.ts';
 import { defaultTtlMs } from './workload-buckets.ts';
 
-/** One of several, each as often as its number says. */
+/** Choices and their weights. */
 type Weighted<T> = readonly (readonly [T, number])[];
 
 const writeLevels: Weighted<HistoryLevel> = [
@@ -71,18 +71,18 @@ export function drawWriteLevel(random: SeededRandom): HistoryLevel {
   return weighted(random, writeLevels);
 }
 
-/** Where the profile leaves the level open, stand-ins may count now and then. */
+/** Occasionally allows fallback nodes to count. */
 export function drawSloppy(random: SeededRandom, level: HistoryLevel): boolean {
   return random.percent(15) && level !== 'any';
 }
 
-/** The bucket's default needs no name. */
+/** The bucket's default level may be omitted. */
 function drawForm(random: SeededRandom, level: HistoryLevel): LevelForm {
   if (level === 'quorum' && random.percent(40)) return 'default';
   return random.percent(25) ? 'count' : 'named';
 }
 
-/** Most values are their text alone; a few need pages of their own. */
+/** Most values are unpadded, but a few fill whole pages. */
 function drawLength(random: SeededRandom): number {
   const drawn = random.below(100);
   if (drawn < 75) return 0;
@@ -117,7 +117,7 @@ export function pickNode(calls: ClientCalls): ClientTransport {
   return calls.random.pick(calls.transports);
 }
 
-/** A node other than `than`, where there is one. */
+/** Returns a node other than `than`, if there is one. */
 export function anotherNode(calls: ClientCalls, than: ClientTransport): ClientTransport {
   const { transports, random } = calls;
   if (transports.length === 1) return than;
@@ -125,7 +125,7 @@ export function anotherNode(calls: ClientCalls, than: ClientTransport): ClientTr
   return transports[(index + 1 + random.below(transports.length - 1)) % transports.length] as ClientTransport;
 }
 
-/** What the caller decides of a read; the rest is drawn. */
+/** The fields that the caller fixes for a read. The rest are random. */
 export type ReadWish = Partial<Omit<IntendedRead, 'known' | 'levelForm'>>;
 
 export function drawRead(calls: ClientCalls, known: KnownKey, wish: ReadWish = {}): IntendedRead {
@@ -143,7 +143,7 @@ export function drawRead(calls: ClientCalls, known: KnownKey, wish: ReadWish = {
   };
 }
 
-/** What the caller decides of a write; the rest is drawn. */
+/** The fields that the caller fixes for a write. The rest are random. */
 export interface WriteWish {
   readonly action?: IntendedWrite['action'];
   readonly causality: IntendedCausality;
@@ -178,7 +178,7 @@ function defaultExpiry({ name }: KnownKey): IntendedExpiry {
   return { kind: 'default', ms: defaultTtlMs(name.bucket) };
 }
 
-/** A context where the client has one; else nothing is superseded that it could know of. */
+/** Uses the context if there is one, and otherwise supersedes nothing. */
 export function withContext(context: HeldContext | undefined): IntendedCausality {
   if (context !== undefined) return { kind: 'context', context };
   return { kind: 'blind', mode: 'overwrite', named: false };
@@ -196,8 +196,8 @@ const blindModes: Weighted<'overwrite' | 'add-sibling' | 'reject'> = [
 ];
 
 /**
- * Sixteen bytes that no other write of the run has: the name of the client and how many it has made, then chance. The
- * last four are chance, because the items of a batch differ there.
+ * Returns a unique 16-byte ID made of the client's name, a counter and random bytes. The last four bytes are random, because the
+ * items of a batch differ there.
  */
 export function drawRequestId(calls: ClientCalls): Uint8Array {
   const id = Buffer.alloc(16);

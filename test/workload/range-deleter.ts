@@ -1,4 +1,4 @@
-/** A client that deletes all keys of a range again and again, through any node, and writes to them all the while. */
+/** A client that repeatedly deletes a key range through any node while it keeps writing to the range. */
 
 import type { Env } from '../../src/env/env.ts';
 import { GetRequest, type GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
@@ -23,13 +23,13 @@ export interface RangeDeletingTransport extends Pick<ClientTransport, 'get' | 'p
 export interface RangeDeleterDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly random: SeededRandom;
-  /** One to each member. */
+  /** One per member. */
   readonly transports: readonly RangeDeletingTransport[];
 }
 
 const bucket = 'default';
 const keyCount = 12;
-/** So few a second that much is written between reading a key and deleting it. */
+/** A low rate, so that many writes land between the read and the deletion of a key. */
 const keysPerSecondMax = 20;
 const timeoutMs = 2_000;
 const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM } as const;
@@ -51,7 +51,7 @@ export class RangeDeleter {
     return this.#underWay > 0;
   }
 
-  /** Until `stop`. */
+  /** Runs until `stop`. */
   run(): void {
     void this.#repeat(() => this.#write(), 40);
     void this.#repeat(() => this.#delete(), 1_500);
@@ -61,7 +61,7 @@ export class RangeDeleter {
     this.#isStopped = true;
   }
 
-  /** Reads all keys, and then deletes them for good. Resolves with what is left, which is nothing. */
+  /** Reads all keys and then deletes them. Returns the remaining keys, of which there should be none. */
   async end(): Promise<readonly string[]> {
     for (const key of this.#keys) await this.#read(key);
     const transport = this.#deps.transports[0] as RangeDeletingTransport;

@@ -1,6 +1,6 @@
 /**
- * Sending a write again, as the error contract allows it: with its request id through another node whenever the outcome is
- * unknown or it is safe; without one only as a new write, after the server has said that the first was not applied.
+ * Retries writes according to the error contract. A write with a request ID is resent through another node if its outcome is
+ * unknown or a retry is safe. A write without one is retried as a new write, and only after it was reported as not applied.
  */
 
 import { ErrorReason, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
@@ -11,12 +11,12 @@ import type { IntendedWrite } from './intended-operation.ts';
 import { anotherNode, pickNode } from './operation-draw.ts';
 
 const attemptsMax = 5;
-/** Out of a hundred failures, how often a client goes on to something else. */
+/** How often a client gives up after a failure. */
 const givesUpPercent = 8;
-/** How often it asks what became of the write before it sends it again. */
+/** How often a client looks up a write's outcome before it retries. */
 const asksPercent = 25;
 
-/** Refused for what it says: the same message would be refused again. */
+/** Permanent errors, for which a retry would fail again. */
 const lastingReasons: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   ErrorReason.ERROR_REASON_CONTEXT_INVALID,
   ErrorReason.ERROR_REASON_CONFLICT,
@@ -28,30 +28,29 @@ const lastingReasons: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,
 ]);
 
-/** True when the server is certain that nothing happened. */
+/** Returns true if the server reported that the write was not applied. */
 export function isNotApplied({ detail }: CallFailure): boolean {
   return detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
 }
 
-/** True when the failure passes: another time or another node may do it. */
+/** Returns true if the failure is transient. */
 export function mayPass({ detail }: CallFailure): boolean {
   return detail === undefined || !lastingReasons.has(detail.reason);
 }
 
-/** Whether the very same message may go out again. */
 function maySendAgain(intended: IntendedWrite, failure: CallFailure): boolean {
   if (intended.requestId === undefined || !mayPass(failure)) return false;
   return failure.detail === undefined || failure.detail.safeToRetry;
 }
 
-/** As long as the server asks for, or a little. */
+/** Returns the delay that the server requested, or a short default. */
 export function retryPauseMs(calls: ClientCalls, { detail }: CallFailure): number {
   const asked = detail?.retryAfter;
   const least = asked === undefined ? 1 : Math.ceil(asked.seconds * 1_000 + asked.nanos / 1_000_000);
   return least + calls.random.below(60);
 }
 
-/** Sends a write that has a request id until it is done, or certainly never will be, or the client has had enough. */
+/** Retries a write with a request ID until it succeeds, fails permanently or the client gives up. */
 export async function writePersistently(
   calls: ClientCalls,
   intended: IntendedWrite,
@@ -73,7 +72,7 @@ export async function writePersistently(
   return reply;
 }
 
-/** A client for whom a hint is better than nothing: where too few replicas were up it writes once more, at ANY. */
+/** Retries the write once at ANY if too few replicas were available. */
 export async function orElseAtAny(
   calls: ClientCalls,
   reply: Reply,
@@ -87,11 +86,11 @@ export async function orElseAtAny(
   return calls.write(draw(), through);
 }
 
-/** Sends one message through two nodes at the same time, as a client does that does not want to wait. */
+/** Sends the same write through two nodes concurrently, like a hedged request. */
 export async function writeTwice(calls: ClientCalls, intended: IntendedWrite): Promise<readonly Reply[]> {
   const first = pickNode(calls);
   const replies = [calls.write(intended, first)];
-  // At once, or when the first is on its way.
+  // Sometimes give the first request a head start.
   if (calls.random.percent(50)) await calls.pause(calls.random.between(1, 15));
   replies.push(calls.write(intended, anotherNode(calls, first)));
   return Promise.all(replies);

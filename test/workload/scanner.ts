@@ -1,6 +1,6 @@
 /**
- * A client that scans a bucket again and again. Most of its calls break off, or ask for a few rows, and the next one goes on through any node. What
- * the rows say goes into the history as reads that began with the scan.
+ * A client that repeatedly scans a bucket. Most calls are canceled or limited to a few rows, and the scan resumes through any node.
+ * Rows are recorded as reads that started with the scan.
  */
 
 import type { Env } from '../../src/env/env.ts';
@@ -33,18 +33,18 @@ export interface ScannerDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly random: SeededRandom;
   readonly recorder: HistoryRecorder;
-  /** One to each member. The list follows the members. */
+  /** One per member, updated as the membership changes. */
   readonly transports: readonly ScanningTransport[];
 }
 
 export interface ScannerOptions {
   readonly name: string;
   readonly bucket: string;
-  /** Those of the bucket that matter. */
+  /** The keys to check. */
   readonly keys: readonly KeyName[];
 }
 
-/** Two of three homes are asked for each key. */
+/** A scan reads two of each key's three replicas. */
 const report = ReadReport.create({ replicasAnswered: 2, replicasAgreed: 2 });
 const brokenOff = { code: 14, message: 'no row', detail: undefined };
 
@@ -53,7 +53,6 @@ export class Scanner {
   readonly violations: Violation[] = [];
   readonly #deps: ScannerDependencies;
   readonly #options: ScannerOptions;
-  /** How often it has run, and ended. */
   runs = 0;
   #isStopped = false;
 
@@ -62,7 +61,7 @@ export class Scanner {
     this.#options = options;
   }
 
-  /** Until `stop`, which also ends the scan that is under way; or `once`, to its end. */
+  /** Runs until `stop`, which also cancels the current scan. If `once`, runs one complete scan. */
   async run(once = false): Promise<void> {
     this.#isStopped = false;
     do {
@@ -131,7 +130,7 @@ export class Scanner {
       });
   }
 
-  /** Some scans are of one group. `undefined`: of the whole bucket. */
+  /** Picks a group to scan, or `undefined` for the whole bucket. */
   #groupOfScan(): string | undefined {
     const { random } = this.#deps;
     const groups = new Set(this.#options.keys.flatMap(({ key }) => groupOfText(key) ?? []));

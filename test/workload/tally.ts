@@ -1,11 +1,11 @@
-/** What a stored record holds of the fields that `updater` clients change. */
+/** Extracts the fields that `updater` clients change from a stored record. */
 
 import { crc32 } from 'node:zlib';
 import { decodeRecord } from '../../src/core/causality/record-codec.ts';
 import { valuesOf } from '../../src/core/crdt/fields.ts';
 import type { Tally } from '../checkers/updates-count.ts';
 
-/** `record`: in hexadecimal. Without one nothing was ever changed. */
+/** `record` is in hexadecimal, or `undefined` if the key was never updated. */
 export function tallyOf(record: string | undefined): Tally {
   const { state } = record === undefined ? {} : decodeRecord(Buffer.from(record, 'hex'), crc32);
   const fields = new Map(

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { valueBytes, valueText } from './value-text.ts';
 
-test('a value comes back as its text, whatever its length', () => {
+test('a value of any length decodes to its text', () => {
   for (const length of [0, 1, 8, 9, 12, 13, 14, 300, 6_000]) {
     const data = valueBytes('c1/17', length);
     expect(valueText(data)).toBe('c1/17');
@@ -9,7 +9,7 @@ test('a value comes back as its text, whatever its length', () => {
   }
 });
 
-test('damage, lost bytes and a tail of another value show', () => {
+test('detects corruption, truncation and the padding of another value', () => {
   const data = valueBytes('c1/17', 600);
   for (const at of [0, 4, 7, 100, 599]) {
     const corrupt = Uint8Array.from(data);
@@ -22,7 +22,7 @@ test('damage, lost bytes and a tail of another value show', () => {
   expect(valueText(mixed)).not.toBe('c1/17');
 });
 
-test('bytes that no client made are what they are', () => {
+test('returns unrecognized bytes unchanged', () => {
   expect(valueText(Buffer.from('hello'))).toBe('hello');
   expect(valueText(new Uint8Array())).toBe('');
 });

@@ -1,14 +1,14 @@
 /**
- * What a client stores: a short unique text that names the write, filled up to a size. The history knows a value by the
- * text alone; a value whose filling is not as it was written shows as what was found, which no write ever wrote.
+ * Stored values consist of a unique text and padding. The history records only the text. A value with corrupt padding is recorded
+ * in full, so it matches no write.
  */
 
-/** Between the text and what fills it up. Not part of any text. */
+/** Separates the text from the padding. It never appears in a text. */
 const mark = '~';
-/** A prime, so that a filling that slipped by a power of two is noticed. */
+/** A prime, so that padding shifted by a power of two is detected. */
 const period = 251;
 
-/** The bytes to store for a text, filled up to `bytes` where the text is shorter. */
+/** Encodes a text, padded to at least `bytes`. */
 export function valueBytes(text: string, bytes: number): Uint8Array {
   const head = `${text}${mark}${bytes}${mark}`;
   if (head.length >= bytes) return Buffer.from(text, 'latin1');
@@ -18,7 +18,7 @@ export function valueBytes(text: string, bytes: number): Uint8Array {
   return data;
 }
 
-/** The text that the bytes were made from. Of bytes that `valueBytes` never made: all of them, as text. */
+/** Decodes the output of `valueBytes`. Any other bytes are returned in full as text. */
 export function valueText(data: Uint8Array): string {
   const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
   const end = bytes.indexOf(mark, 0, 'latin1');

@@ -1,7 +1,6 @@
 /**
- * A client that follows a bucket from beginning to end, and breaks off again and again: it goes on with its token, through any node. One that wants
- * all that exists is sent it. Another one reads all keys when it is told to. Now and then it reads nothing for a while, goes back to what it had stored
- * with an earlier token, or forgets everything and begins anew.
+ * A client that watches a bucket for the whole run, and frequently disconnects and resumes through any node. It gets the initial
+ * state either from the watch or by reading all keys. It occasionally stalls, rolls back to an earlier token, or starts over.
  */
 
 import type { Env } from '../../src/env/env.ts';
@@ -16,10 +15,10 @@ import type { CallOptions, CallResult, ClientTransport } from './client-transpor
 import { type HistoryRecorder, seenVersion } from './history-recorder.ts';
 import { keyFields, textOfKey } from './key-text.ts';
 
-/** A client that reads nothing for a while. */
+/** A period in which the client stops reading its stream. */
 export interface Sleep {
   readonly forMs: number;
-  /** Hears how many messages waited for it. */
+  /** Called with the number of messages that were queued. */
   readonly awoke: (waiting: number) => void;
 }
 
@@ -35,7 +34,7 @@ export interface WatcherDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly random: SeededRandom;
   readonly recorder: Pick<HistoryRecorder, 'open'>;
-  /** One to each member. The list follows the members. */
+  /** One per member, updated as the membership changes. */
   readonly transports: readonly WatchingTransport[];
 }
 
@@ -43,14 +42,14 @@ export interface WatcherOptions {
   readonly name: string;
   readonly bucket: string;
   readonly isCurrentWanted: boolean;
-  /** Those of the bucket that matter. */
+  /** The keys to check. */
   readonly keys: readonly KeyName[];
 }
 
 const noBytes = new Uint8Array(0);
 const readTimeoutMs = 1_000;
 const sleepPercent = 15;
-/** Old tokens show more. */
+/** Kept low, because old tokens expose more bugs. */
 const storeAgainPercent = 10;
 const goBackPercent = 10;
 const forgetPercent = 8;
@@ -58,7 +57,6 @@ const forgetPercent = 8;
 export class Watcher {
   readonly name: string;
   readonly watched: WatchedKeys;
-  /** Gaps that it was told of. */
   gaps = 0;
   changes = 0;
   readonly #deps: WatcherDependencies;
@@ -67,9 +65,9 @@ export class Watcher {
   #token: Uint8Array = noBytes;
   #isStopped = false;
   #isUnderWay = false;
-  /** Counts gaps and ends of what exists: reads that were begun before count no more. */
+  /** A generation number that invalidates reads started before the latest gap or sync. */
   #reading = 0;
-  /** All that exists was told, or read. */
+  /** True once the watcher has received or read the initial state. */
   #isComplete = false;
   #stored: { readonly token: Uint8Array; readonly memory: WatcherMemory } | undefined;
 
@@ -85,7 +83,7 @@ export class Watcher {
     return this.#isUnderWay;
   }
 
-  /** Until `stop`, and again after it. Resolves when nothing is under way. `isLast`: it forgets nothing from now on. */
+  /** Runs until `stop`, and can be called again. If `isLast`, the watcher no longer discards its state. */
   async run(isLast = false): Promise<void> {
     const { random, transports, env } = this.#deps;
     this.#isStopped = false;
@@ -114,7 +112,7 @@ export class Watcher {
     this.#isStopped = true;
   }
 
-  /** What happens to clients between two calls. */
+  /** Randomly rolls back or resets the watcher between calls. */
   #lapse(): void {
     const { random } = this.#deps;
     if (this.#isComplete && (this.#stored === undefined || random.percent(storeAgainPercent)))
@@ -146,11 +144,11 @@ export class Watcher {
     return { forMs: random.between(1_000, 5_000), awoke };
   }
 
-  /** What it does not know of what is there. `undefined`: it knows all. */
+  /** Describes how the watcher's view differs from the stored state, or returns `undefined` if they match. */
   difference(heldOf: (key: KeyName) => readonly SeenVersion[]): { key: KeyName; text: string } | undefined {
     const { keys, name } = this.#options;
     if (!this.#isComplete && keys[0] !== undefined)
-      return { key: keys[0], text: `${name} has not been told all that exists` };
+      return { key: keys[0], text: `${name} has not received the initial state` };
     for (const key of keys) {
       const text = this.watched.difference(key, heldOf(key));
       if (text !== undefined) return { key, text };

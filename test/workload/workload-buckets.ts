@@ -1,29 +1,28 @@
-/** The buckets that the clients use, as the configuration of a cluster has to name them. */
+/** The buckets that the test clients need. */
 
 import type { RawBucket } from '../../src/config/schema.ts';
 
-/** Values in the bucket `short-lived` live so long when their writer does not say. */
+/** The default TTL of the bucket `short-lived`. */
 export const shortLivedMs: number = 4_000;
 
-/** Goes into `buckets` of a configuration file. */
+/** The `buckets` section of a configuration file. */
 export const workloadBuckets: readonly (Partial<RawBucket> & Pick<RawBucket, 'name'>)[] = [
   { name: 'default' },
   { name: 'lww', conflict_policy: 'last-write-wins' },
   { name: 'short-lived', ttl_ms: shortLivedMs },
 ];
 
-/** For clients of the profile `linearizer`. Other clusters have no such bucket, because it takes a storage format of its own. */
+/** The bucket for `linearizer` clients. Other runs omit it, because it requires a newer storage format. */
 export const linearizableBucket = { name: 'agreed', conflict_policy: 'linearizable' };
 
 /** The linearizable bucket that the operator of the profile `restores` creates, deletes and restores. */
 export const restoredBucket = 'ledger';
 
-/** What becomes of versions that raced, in one of these buckets. */
 export function conflictPolicyOf(bucket: string): 'siblings' | 'last-write-wins' {
   return bucket === 'lww' ? 'last-write-wins' : 'siblings';
 }
 
-/** The lifetime of values whose writer names none. `undefined`: for ever. */
+/** Returns the bucket's default TTL, if it has one. */
 export function defaultTtlMs(bucket: string): number | undefined {
   return bucket === 'short-lived' ? shortLivedMs : undefined;
 }

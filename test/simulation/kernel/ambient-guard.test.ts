@@ -67,31 +67,31 @@ const reaching: readonly (readonly [string, () => unknown])[] = [
 ];
 
 for (const [name, reach] of reaching) {
-  test(`inside a simulation ${name} is refused, and works again after it`, async () => {
+  test(`blocks ${name} during a simulation and restores it afterward`, async () => {
     await expect(guarded(async () => reach())).rejects.toThrow(/inside a simulation/);
     if (name === 'Math.random') expect(Math.random()).toBeLessThan(1);
     if (name === 'new Date') expect(new Date().getFullYear()).toBeGreaterThan(2023);
   });
 }
 
-test('dates from numbers are no look at a clock', async () => {
+test('allows dates built from timestamps', async () => {
   const text = await guarded(async () => new Date(0).toISOString());
   expect(text).toBe('1970-01-01T00:00:00.000Z');
 });
 
-test('what only computes stays', async () => {
+test('allows pure computation', async () => {
   const computed = (): unknown[] => [crc32('a'), createHash('sha1').update('a').digest('hex')];
   expect(await guarded(async () => computed())).toEqual(computed());
 });
 
-test('what was taken inside a simulation works after it', async () => {
+test('a function captured during a simulation works afterward', async () => {
   const taken = await guarded(async () => ({ Date, hrtime: process.hrtime, statSync }));
   expect(new taken.Date().getFullYear()).toBeGreaterThan(2023);
   expect(taken.hrtime.bigint()).toBeTypeOf('bigint');
   expect(taken.statSync('/').isDirectory()).toBe(true);
 });
 
-test('nothing of the guard is left', async () => {
+test('restores every property', async () => {
   const state = (): unknown[] => [
     Object.getOwnPropertyDescriptors(globalThis.process),
     Object.getOwnPropertyDescriptors(Object.getPrototypeOf(performance) as object),
@@ -103,7 +103,7 @@ test('nothing of the guard is left', async () => {
   expect(state()).toEqual(before);
 });
 
-test('a timer that was taken before is named as real work', async () => {
+test('detects a timer function that was captured before the simulation', async () => {
   const before = process.getActiveResourcesInfo();
   const taken = setTimeout;
   const timer = await guarded(async () => taken(() => {}, 1_000));
@@ -112,7 +112,7 @@ test('a timer that was taken before is named as real work', async () => {
   expect(realWork(before)).toEqual([]);
 });
 
-test('real work that somebody has begun is named', async () => {
+test('names real work that was started', async () => {
   const before = process.getActiveResourcesInfo();
   const reading = readFile(fileURLToPath(import.meta.url));
   expect(realWork(before).length).toBeGreaterThan(0);

@@ -1,24 +1,21 @@
 /**
- * Keeps real time, chance, disk, network and machine out of a simulation: while the guard stands, whoever asks for any of
- * them gets an error that says where to get it instead. Without it one forgotten `Date.now()` would make runs differ only
- * now and then, which is the worst kind of nondeterminism to find. In Node's modules that reach out, everything is forbidden
- * that is not named as harmless, so that a function which a later Node adds is forbidden too.
+ * Blocks real time, randomness and I/O during a simulation, because one stray `Date.now()` would cause nondeterminism that is very
+ * hard to find. Node's I/O modules use an allowlist, so functions added in later versions are blocked too.
  *
- * A function that somebody took before the guard stood (`const { now } = Date`) is not seen by it. Two more fences are for
- * that: `realWork` looks whether anything but our own immediates keeps the process busy, and every seed that is run twice
- * must give one hash.
+ * The guard can't block references captured earlier (`const { now } = Date`). Two other checks catch those: `realWork` looks for
+ * pending real work, and running a seed twice must give the same hash.
  */
 
 import { createRequire, syncBuiltinESMExports } from 'node:module';
 
 const require = createRequire(import.meta.url);
 
-// Node makes these at their first use: not inside a simulation, from functions of fs that are forbidden then, nor between
-// two looks at what keeps the process busy, where a pipe would be one more thing.
+// Node creates these streams lazily. Create them up front, because that uses blocked fs functions and adds a pipe that `realWork`
+// would report.
 void process.stdout;
 void process.stderr;
 
-/** Node's modules that reach out of the simulation, with the functions in them that do not. */
+/** The Node modules to block, each with a pattern for its allowed functions. */
 const reachingModules: Readonly<Record<string, RegExp | undefined>> = {
   fs: undefined,
   'fs/promises': undefined,
@@ -37,17 +34,17 @@ const reachingModules: Readonly<Record<string, RegExp | undefined>> = {
   timers: /^clear/,
   'timers/promises': undefined,
   perf_hooks: undefined,
-  // How a test process talks to its parent, and how coverage is taken.
+  // Used for IPC with the test runner and for coverage.
   v8: /^(serialize|deserialize|(Default)?(S|Des)erializer|(take|stop)Coverage)$/,
-  // Forbidden are new keys, and work in Node's threads, whose end nobody can foresee. What only computes is not, and
-  // getRandomValues is read from the global crypto each time, where it is forbidden.
+  // Allow pure computation, but not key generation or thread pool work. getRandomValues delegates to the global crypto object,
+  // where it is blocked.
   crypto: /^(createHash|createHmac|hash|timingSafeEqual|getRandomValues)$/,
   zlib: /^crc32$|Sync$/,
 };
 
 type Reaching = readonly [target: object, label: string, names: readonly string[]];
 
-/** Everything else that knows the time, the machine or the garbage collector (which is a clock too). */
+/** Lists the other properties that expose the time, the machine or the garbage collector. */
 function reachingProperties(): readonly Reaching[] {
   const webCrypto = Object.getPrototypeOf(crypto) as object;
   const performancePrototype = Object.getPrototypeOf(performance) as object;
@@ -69,14 +66,14 @@ function reachingProperties(): readonly Reaching[] {
     [Event.prototype, 'Event', ['timeStamp']],
     [WeakRef.prototype, 'WeakRef', ['deref', 'constructor']],
     [FinalizationRegistry.prototype, 'FinalizationRegistry', ['register', 'constructor']],
-    // Without a date it formats the time it is, and with one it does that in the time zone of the machine.
+    // It defaults to the current time and the machine's time zone.
     [Intl, 'Intl', ['DateTimeFormat']],
     [Intl.DateTimeFormat.prototype, 'Intl.DateTimeFormat', ['format', 'formatToParts', 'constructor']],
     [performancePrototype, 'performance', methodsOf(performancePrototype)],
     [webCrypto, 'crypto', ['getRandomValues', 'randomUUID']],
     [subtleCrypto, 'crypto.subtle', methodsOf(subtleCrypto)],
     [scheduler, 'scheduler', ['wait', 'yield']],
-    // Another context has a Date of its own.
+    // A new context has its own Date.
     [
       require('node:vm') as object,
       'vm',
@@ -97,7 +94,7 @@ function methodsOf(prototype: object): readonly string[] {
   return Object.getOwnPropertyNames(prototype).filter((name) => name !== 'constructor');
 }
 
-/** One property, and what stands in its place while the guard does. */
+/** A property and its replacement while the guard is active. */
 interface Fence {
   readonly target: object;
   readonly name: string;
@@ -107,7 +104,7 @@ interface Fence {
 let fences: readonly Fence[] | undefined;
 let isStanding = false;
 
-/** Calls `run` while ambient time, chance and I/O throw. Guards do not nest. */
+/** Calls `run` with real time, randomness and I/O blocked. Guards can't be nested. */
 export async function guarded<T>(run: () => Promise<T>): Promise<T> {
   const restore = stand();
   try {
@@ -129,7 +126,7 @@ function stand(): () => void {
     isStanding = false;
     for (const [index, { target, name }] of standing.entries()) {
       const descriptor = before[index];
-      // An inherited one was hidden by a property of its own, and is shown again by the removal of that.
+      // Deleting the override exposes the inherited property again.
       if (descriptor === undefined) Reflect.deleteProperty(target, name);
       else Object.defineProperty(target, name, descriptor);
     }
@@ -137,7 +134,7 @@ function stand(): () => void {
   };
 }
 
-/** Some four hundred, made once in a process, because the guard is put up and taken down for every seed. */
+/** Builds about 400 replacements. They are cached, because the guard is installed for every seed. */
 function buildFences(): readonly Fence[] {
   const built: Fence[] = [];
   for (const [module, harmless] of Object.entries(reachingModules)) {
@@ -149,7 +146,7 @@ function buildFences(): readonly Fence[] {
   }
   for (const [target, label, names] of reachingProperties()) {
     for (const name of names) {
-      // Not every version of Node has all of them.
+      // Some are missing in older Node versions.
       if (!(name in target)) continue;
       const isPrototype = Object.hasOwn(target, 'constructor');
       const getter = isPrototype ? Object.getOwnPropertyDescriptor(target, name)?.get : undefined;
@@ -167,7 +164,7 @@ function buildFences(): readonly Fence[] {
   return built;
 }
 
-// biome-ignore lint/complexity/noBannedTypes: whatever can be called, or constructed, or both.
+// biome-ignore lint/complexity/noBannedTypes: this covers both functions and constructors.
 type Callable = Function;
 
 function inPlaceOf(value: Callable, label: string): PropertyDescriptor {
@@ -175,14 +172,14 @@ function inPlaceOf(value: Callable, label: string): PropertyDescriptor {
 }
 
 /**
- * The function, refusing to be called or constructed while the guard stands, and so do those that hang on it
- * (`hrtime.bigint`). Whoever keeps it longer, as modules of Node do that were loaded meanwhile, can use it afterwards.
+ * Wraps a function and its members (such as `hrtime.bigint`) to throw while the guard is active. The wrapper works normally
+ * afterward, because modules loaded during a simulation may keep it.
  */
 function forbid<F extends Callable>(value: F, label: string): F {
   const reject = (): void => {
     if (!isStanding) return;
     throw new Error(
-      `${label}() was called inside a simulation: take time, chance, disk and network from Env`,
+      `${label}() was called inside a simulation: use Env for time, randomness, disk and network`,
     );
   };
   return new Proxy(value, {
@@ -202,11 +199,11 @@ function forbid<F extends Callable>(value: F, label: string): F {
   });
 }
 
-/** A Date that turns numbers into dates and back, and does not know what time it is. */
+/** Returns a Date that converts timestamps but can't read the current time. */
 function timelessDate(RealDate: DateConstructor): DateConstructor {
   const reject = (): void => {
     if (!isStanding) return;
-    throw new Error('the time was read from Date inside a simulation: take it from Env.clock');
+    throw new Error('the time was read from Date inside a simulation: use Env.clock');
   };
   return new Proxy(RealDate, {
     construct: (target, args: unknown[], newTarget) => {
@@ -221,13 +218,10 @@ function timelessDate(RealDate: DateConstructor): DateConstructor {
   });
 }
 
-/** Kinds of work that come and go while our own immediates drive a simulation. */
+/** The kinds of resources that the scheduler itself uses. */
 const harmless = new Set(['Immediate']);
 
-/**
- * Names of real work under way (timers, file operations, sockets) that was not there `before`, and that no simulation may
- * have begun. Empty: none. Timers that keep no process alive (`unref`) cannot be seen.
- */
+/** Returns the real timers, file operations and sockets started since `before`. Timers that called `unref` are not detected. */
 export function realWork(before: readonly string[]): readonly string[] {
   const left = [...before];
   return process.getActiveResourcesInfo().filter((resource) => {

@@ -1,3 +1,3 @@
-/** The one real thing that the simulator uses, taken before the guard takes it away from everybody else. */
+/** The only real timer that the simulator uses, captured before the guard blocks it. */
 
 export const realSetImmediate: typeof setImmediate = setImmediate;

@@ -3,7 +3,7 @@ import { EventOwner, Scheduler } from './scheduler.ts';
 
 const kind = 1;
 
-test('events run in the order of time, then of their making', async () => {
+test('runs events in time order, then in creation order', async () => {
   const scheduler = new Scheduler();
   const owner = new EventOwner('a', 1);
   const ran: string[] = [];
@@ -16,7 +16,7 @@ test('events run in the order of time, then of their making', async () => {
   expect(scheduler.nowMicros).toBe(300);
 });
 
-test('promises run to their ends before the next event, however long the chain', async () => {
+test('settles promise chains of any length before the next event', async () => {
   const scheduler = new Scheduler();
   const owner = new EventOwner('a', 1);
   const ran: string[] = [];
@@ -31,7 +31,7 @@ test('promises run to their ends before the next event, however long the chain',
   expect(ran).toEqual(['chain', 'event']);
 });
 
-test('a suspended owner does later, in order, what came due; what was cancelled meanwhile never', async () => {
+test('runs deferred events in order on resume, except canceled ones', async () => {
   const scheduler = new Scheduler();
   const sleeper = new EventOwner('sleeper', 1);
   const other = new EventOwner('other', 2);
@@ -48,7 +48,7 @@ test('a suspended owner does later, in order, what came due; what was cancelled 
   expect(ran).toEqual(['first at 50', 'second']);
 });
 
-test('nothing of a halted owner runs any more', async () => {
+test('never runs the events of a halted owner', async () => {
   const scheduler = new Scheduler();
   const owner = new EventOwner('a', 1);
   const other = new EventOwner('b', 2);
@@ -63,7 +63,7 @@ test('nothing of a halted owner runs any more', async () => {
   expect(ran).toEqual(['before', 'other']);
 });
 
-test('the hash tells runs apart by what happened and when, and by nothing else', async () => {
+test('the hash depends only on the events and their times', async () => {
   const run = async (times: readonly number[], carried: number): Promise<string> => {
     const scheduler = new Scheduler();
     const owner = new EventOwner('a', 1);
@@ -82,9 +82,9 @@ test('the hash tells runs apart by what happened and when, and by nothing else',
   expect(await run([1, 2, 3], 7)).not.toBe(await run([1, 2, 3], 8));
 });
 
-test('a run without anything left to happen, and an event that throws, end it with the reason', async () => {
+test('rejects when no events remain or an event throws', async () => {
   const scheduler = new Scheduler();
-  await expect(scheduler.run(() => false)).rejects.toThrow('nothing is scheduled any more');
+  await expect(scheduler.run(() => false)).rejects.toThrow('no events are scheduled');
   scheduler.at(1, new EventOwner('a', 1), kind, () => {
     throw new Error('a defect');
   });

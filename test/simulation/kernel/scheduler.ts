@@ -1,19 +1,19 @@
 /**
- * Virtual time: events in one order, one after the other. After each event all promises that it set free run to their ends,
- * and only then comes the next; so a run is a function of what was scheduled, and the same seed gives the same run.
+ * Runs events one at a time in virtual time. All promises settle after each event before the next one runs, so a run is
+ * deterministic.
  *
- * The hash folds in every event as it runs. Two runs with one hash did the same things in the same order.
+ * Every event is mixed into a hash. Two runs with the same hash did the same things in the same order.
  */
 
 import { realSetImmediate } from './real-time.ts';
 
-/** Whose an event is. Events of a halted owner never run, those of a suspended one run when it is resumed, in their order. */
+/** The owner of a set of events. A halted owner's events never run, and a suspended owner's events run in order when it resumes. */
 export class EventOwner {
   readonly name: string;
-  /** Folded into the hash. */
+  /** Mixed into the hash. */
   readonly number: number;
   state: 'running' | 'suspended' | 'halted' = 'running';
-  /** Due while it was suspended. */
+  /** The events that became due during a suspension. */
   readonly waiting: SimulatedEvent[] = [];
 
   constructor(name: string, number: number) {
@@ -22,18 +22,17 @@ export class EventOwner {
   }
 }
 
-/** One thing that will happen. */
 export interface SimulatedEvent {
   atMicros: number;
   sequence: number;
   readonly owner: EventOwner;
-  /** Small number of the kind of event, folded into the hash. */
+  /** Mixed into the hash. */
   readonly kind: number;
-  /** `undefined` once it has run or was cancelled. */
+  /** `undefined` once the event has run or been canceled. */
   run: (() => void) | undefined;
 }
 
-/** Events between two looks at the condition of `run`, at most. */
+/** The number of events scheduled per batch of immediates. */
 const batch = 64;
 
 export class Scheduler {
@@ -45,34 +44,34 @@ export class Scheduler {
   #hashLow = 0x9e3779b9;
   #hashHigh = 0x85ebca6b;
 
-  /** Microseconds since the beginning of the run. */
+  /** Microseconds since the start of the run. */
   get nowMicros(): number {
     return this.#nowMicros;
   }
 
-  /** Events that have run. */
+  /** The number of events that have run. */
   get executed(): number {
     return this.#executed;
   }
 
-  /** Sixteen hexadecimal digits over everything that has happened. */
+  /** A hash of all events so far, as 16 hexadecimal digits. */
   get hash(): string {
     return hex(this.#hashHigh) + hex(this.#hashLow);
   }
 
-  /** A number that nothing else in the run has: names a message in the trace. */
+  /** Returns a unique number that identifies a message in the trace. */
   nextNumber(): number {
     return ++this.#numbers;
   }
 
-  /** Folds a number into the hash: what an event carried, for instance. Its low 32 bits count. */
+  /** Mixes the low 32 bits of a value into the hash. */
   mix(value: number): void {
     this.#hashLow = Math.imul(this.#hashLow ^ value, 0x01000193);
     this.#hashHigh = Math.imul(this.#hashHigh ^ (this.#hashLow >>> 15) ^ value, 0x85ebca6b);
     this.#hashHigh ^= this.#hashHigh >>> 13;
   }
 
-  /** Runs `run` at `atMicros`, or now if that is over: after all that is due then already. Cancel by `cancel`. */
+  /** Schedules `run` at `atMicros`, or now if that has passed, after all events already due at that time. */
   at(atMicros: number, owner: EventOwner, kind: number, run: () => void): SimulatedEvent {
     const event: SimulatedEvent = {
       atMicros: Math.max(this.#nowMicros, Math.round(atMicros)),
@@ -89,7 +88,7 @@ export class Scheduler {
     event.run = undefined;
   }
 
-  /** Lets what came due while the owner was suspended happen now. */
+  /** Resumes the owner and runs the events that became due during its suspension. */
   resume(owner: EventOwner): void {
     if (owner.state !== 'suspended') return;
     owner.state = 'running';
@@ -102,14 +101,11 @@ export class Scheduler {
     owner.waiting.length = 0;
   }
 
-  /**
-   * Runs events until `isDone` (asked after each), or until nothing is left: then rejects. Rejects with what an event
-   * throws.
-   */
+  /** Runs events until `isDone` returns true. Rejects if an event throws or no events remain. */
   run(isDone: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       let over = false;
-      // Node drains all microtasks between two immediates, also between those that were set together.
+      // Node drains all microtasks between immediates, even those scheduled together.
       const step = (): void => {
         if (over) return;
         try {
@@ -118,7 +114,7 @@ export class Scheduler {
             resolve();
             return;
           }
-          if (!this.#runNext()) throw new Error('the simulation has stopped: nothing is scheduled any more');
+          if (!this.#runNext()) throw new Error('the simulation has stopped: no events are scheduled');
         } catch (error) {
           over = true;
           reject(error);

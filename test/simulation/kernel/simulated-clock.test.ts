@@ -16,7 +16,7 @@ class Machine {
   }
 }
 
-test('a clock drifts, and timers with it', async () => {
+test('timers drift with the clock', async () => {
   const machine = new Machine();
   const clock = machine.clock(0, 100_000);
   await machine.until(10_000_000);
@@ -25,7 +25,7 @@ test('a clock drifts, and timers with it', async () => {
   expect(clock.worldMicros(11_000)).toBeCloseTo(10_000, 6);
 });
 
-test('the wall clock jumps and stands still, the monotonic clock does neither', async () => {
+test('only the wall clock jumps and stalls', async () => {
   const machine = new Machine();
   const clock = machine.clock();
   await machine.until(1_000_000);

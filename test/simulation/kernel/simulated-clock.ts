@@ -1,12 +1,12 @@
 /**
- * The clocks of one simulated machine: a monotonic one that runs a little fast or slow, and a wall clock that is off, drifts
- * with it, jumps, and may stand still. They outlive the processes on the machine.
+ * The clocks of one simulated machine, which outlive its processes. Both clocks drift. The wall clock also has an offset, and can
+ * jump or stall.
  */
 
 import type { Clock } from '../../../src/env/env.ts';
 import type { Scheduler } from './scheduler.ts';
 
-/** Where virtual time begins, in microseconds since 1970: a day in 2026. */
+/** The start of virtual time (a day in 2026), in microseconds since 1970. */
 export const epochMicros = 1_780_000_000_000_000;
 
 export class SimulatedClock implements Clock {
@@ -26,7 +26,7 @@ export class SimulatedClock implements Clock {
     this.#noteError();
   }
 
-  /** The furthest that the wall clock was off so far, since the last `forgetErrors`. */
+  /** The largest wall clock error since the last `forgetErrors`. */
   get errorMicrosMax(): number {
     this.#noteError();
     return this.#errorMicrosMax;
@@ -41,13 +41,13 @@ export class SimulatedClock implements Clock {
     return (this.#scheduler.nowMicros * this.#rate) / 1000;
   }
 
-  /** As on a real machine, whose wall clock Node reads in whole milliseconds. */
+  /** Has millisecond resolution, like Node's wall clock. */
   wallMicros(): number {
     const micros = this.#stoppedAtMicros ?? this.#runningWallMicros();
     return Math.floor(micros / 1000) * 1000;
   }
 
-  /** How long the world waits while this clock counts `micros`. */
+  /** Converts a duration on this clock to virtual time. */
   worldMicros(micros: number): number {
     return micros / this.#rate;
   }
@@ -59,7 +59,7 @@ export class SimulatedClock implements Clock {
     this.#noteError();
   }
 
-  /** The wall clock stands still until `goOn`, and is behind from then on until a time server sets it right: at `repair`. */
+  /** Stops the wall clock until `goOn`. It then stays behind until `repair`. */
   stall(): void {
     this.#stoppedAtMicros ??= this.#runningWallMicros();
   }
@@ -71,14 +71,14 @@ export class SimulatedClock implements Clock {
     this.#stoppedAtMicros = undefined;
   }
 
-  /** The wall clock is set right. */
+  /** Corrects the wall clock. */
   repair(): void {
     this.#noteError();
     this.#stoppedAtMicros = undefined;
     this.#wallOffsetMicros += epochMicros + this.#scheduler.nowMicros - this.#runningWallMicros();
   }
 
-  /** Between two changes the error grows or shrinks evenly, so that it is greatest at one of them. */
+  /** The error is linear between changes, so its maximum occurs at a change. */
   #noteError(): void {
     const shown = this.#stoppedAtMicros ?? this.#runningWallMicros();
     const error = Math.abs(shown - epochMicros - this.#scheduler.nowMicros);

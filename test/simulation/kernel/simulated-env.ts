@@ -1,7 +1,4 @@
-/**
- * What one life of a process takes from its machine: time, timers and chance, all of them simulated. When the life ends its
- * timers never fire again, whatever still holds them.
- */
+/** The simulated time, timers and randomness of one process. Its timers never fire after the process ends. */
 
 import type { Env, Random, Timer, Timers } from '../../../src/env/env.ts';
 import type { RarePath } from '../../../src/env/rare-path.ts';
@@ -14,14 +11,14 @@ export interface SimulatedEnvOptions {
   readonly owner: EventOwner;
   readonly clock: SimulatedClock;
   readonly random: SeededRandom;
-  /** How often a marked rare path is taken, in percent. */
+  /** Returns how often a fault injection point triggers. */
   readonly rarePathPercent: (path: RarePath) => number;
 }
 
-/** A timer of Node's fires up to a millisecond early by the finer clock, or late. */
+/** Node timers can fire up to a millisecond early, as measured by the high-resolution clock. */
 const earlyMicrosMax = 900;
 const lateMicrosMax = 300;
-/** What a tick of a process costs. */
+/** The longest that one event-loop iteration takes. */
 const tickMicrosMax = 60;
 
 export class SimulatedEnv implements Env {
@@ -81,13 +78,13 @@ export class SimulatedEnv implements Env {
   }
 
   #dueMicros(delayMs: number): number {
-    // Node takes whole milliseconds, one at least, and a delay that it cannot represent as one.
+    // Node truncates delays to whole milliseconds, and uses 1 ms for any delay out of range.
     const wholeMs = delayMs >= 1 && delayMs <= 0x7fff_ffff ? Math.trunc(delayMs) : 1;
     const micros = wholeMs * 1000 - this.#random.below(earlyMicrosMax) + this.#random.below(lateMicrosMax);
     return this.#world.scheduler.nowMicros + this.clock.worldMicros(micros);
   }
 
-  /** Everything asked for in one tick runs at one moment, in order, and the promises of each before the next. */
+  /** Tasks queued in one tick run in order at the same instant, and promises settle between them. */
   #endOfTick(task: () => void): void {
     const { scheduler } = this.#world;
     if (this.#tickAtMicros <= scheduler.nowMicros) {

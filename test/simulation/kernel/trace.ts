@@ -1,52 +1,51 @@
-/** The story of a run, for a person: who did what, when. Written only when somebody wants to read it. */
+/** The human-readable event log of a run, which is recorded only on request. */
 
-/** What an entry is about; filters and the chart go by it. */
+/** The category of an entry, used by filters and the chart. */
 export type TraceKind =
   | 'fault' // a fault begins or ends
   | 'process' // a node starts, is ready, crashes, is suspended, resumes, stops
-  | 'client' // a client calls, and is answered
+  | 'client' // a client sends a request or gets a response
   | 'frame' // a frame leaves, arrives, or is lost
   | 'stream' // a stream between nodes opens, breaks, closes
   | 'disk' // a batch is written or synced, or fails
-  | 'log' // what a node logs
-  | 'check'; // a promise is broken, a phase begins
+  | 'log' // a node logs a line
+  | 'check'; // a guarantee is violated or a phase begins
 
 export interface TraceEntry {
   readonly atMicros: number;
   readonly kind: TraceKind;
-  /** Node or client where it happens; empty for the world. */
+  /** The node or client, or empty for global events. */
   readonly at: string;
-  /** The other end, of frames, streams and calls. */
+  /** The other end of a frame, stream or call. */
   readonly peer?: string;
-  /** For frames and calls: the same number on both ends, so that a chart can draw the arrow. */
+  /** Identifies a frame or call at both ends, so that the chart can draw an arrow. */
   readonly message?: number;
-  /** `sent`, `arrived`, `lost`, for arrows; else absent. */
+  /** Set only for messages. */
   readonly direction?: 'sent' | 'arrived' | 'lost';
-  /** `bucket/key`, where it concerns one. */
+  /** The affected key, as `bucket/key`. */
   readonly key?: string;
-  /** Where it concerns several, as batches and frames do: all of them, those too that the text only counts. */
+  /** All affected keys of a batch or frame, including those that the text omits. */
   readonly keys?: readonly string[];
-  /** The attempt of the history, where it concerns one. */
+  /** The ID of the related attempt in the history. */
   readonly attempt?: number;
-  /** What took time: when it began. The entry is its end. */
+  /** The start time, if this entry marks the end of an operation. */
   readonly sinceMicros?: number;
-  /** One line. */
   readonly text: string;
 }
 
-/** The fields of an entry that say what it concerns. */
+/** Builds the `key` or `keys` field of an entry. */
 export function concerning(keys: Iterable<string>): Pick<TraceEntry, 'key' | 'keys'> {
   const [first, ...others] = new Set(keys);
   if (first === undefined) return {};
   return others.length === 0 ? { key: first } : { keys: [first, ...others] };
 }
 
-/** Whether it concerns the key, perhaps among others. */
+/** Returns true if the entry involves the key. */
 export function concerns({ key, keys }: TraceEntry, name: string): boolean {
   return key === name || keys?.includes(name) === true;
 }
 
-/** Where entries go. `undefined` in place of a trace: nobody listens, and texts are not even made. */
+/** A sink for entries. Without a trace, callers skip formatting entirely. */
 export interface Trace {
   add(entry: TraceEntry): void;
 }

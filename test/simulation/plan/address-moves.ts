@@ -3,7 +3,7 @@
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultPlan, OperatorPlan, SeedPlan } from './seed-plan.ts';
 
-/** A random stream of its own keeps the rest of each plan as it was. */
+/** A separate random stream leaves the rest of each plan unchanged. */
 const movingStream = 0x1_0000_0000 * 0x6d76;
 
 /** In `percent` of the seeds, single nodes move, all nodes move, or both. In most, the cluster map changes first. */

@@ -1,11 +1,11 @@
 /**
- * What must hold of every plan, drawn, kept or made smaller: without it a violation would say nothing about the store. No
- * protocol with three replicas keeps what two disks forget, and a register with two writers is none.
+ * Validates generated, saved and shrunk plans. A violation in an invalid plan would be meaningless: for example, no protocol with
+ * three replicas survives the loss of two disks.
  */
 
 import type { FaultPlan, SeedPlan } from './seed-plan.ts';
 
-/** What is wrong with the plan, one sentence each. Empty: nothing. */
+/** Returns one message for each problem with the plan. */
 export function checkPlan(plan: SeedPlan): readonly string[] {
   return [
     ...membersProblems(plan),
@@ -22,10 +22,11 @@ export function checkPlan(plan: SeedPlan): readonly string[] {
 
 function membersProblems({ nodes, clocks, partitions, network, disk }: SeedPlan): readonly string[] {
   const problems = [...duplicates(nodes, 'node')];
-  if (nodes.length < 3) problems.push('a key has three homes, so there have to be at least three nodes');
-  for (const node of nodes) if (!/^n[1-9]$/.test(node)) problems.push(`node ${node}: is not n1 to n9`);
+  if (nodes.length < 3)
+    problems.push('a plan needs at least three nodes, because each key has three replicas');
+  for (const node of nodes) if (!/^n[1-9]$/.test(node)) problems.push(`node ${node}: must be named n1 to n9`);
   if (partitions < 8 || (partitions & (partitions - 1)) !== 0)
-    problems.push(`partitions: must be a power of two from 8 on; found ${partitions}`);
+    problems.push(`partitions: must be a power of two and at least 8; found ${partitions}`);
   problems.push(
     ...duplicates(
       clocks.map(({ node }) => node),
@@ -35,7 +36,7 @@ function membersProblems({ nodes, clocks, partitions, network, disk }: SeedPlan)
   for (const node of nodes)
     if (!clocks.some((clock) => clock.node === node)) problems.push(`node ${node}: has no clock`);
   for (const { node } of clocks)
-    if (!nodes.includes(node)) problems.push(`clock of ${node}: is no node of the plan`);
+    if (!nodes.includes(node)) problems.push(`clock of ${node}: is not in the plan`);
   if (network.latencyMin > network.latencyMax)
     problems.push('network: latencyMin is greater than latencyMax');
   if (disk.writeMin > disk.writeMax) problems.push('disk: writeMin is greater than writeMax');
@@ -63,7 +64,7 @@ function clientsProblems({ clients }: SeedPlan): readonly string[] {
     for (const { bucket, key } of keys) {
       const others = users.get(`${bucket}/${key}`)?.filter((user) => user !== name) ?? [];
       if (others.length > 0)
-        problems.push(`client ${name}: is not the only one on ${bucket}/${key}: ${others.join(', ')}`);
+        problems.push(`client ${name}: must be the only client of ${bucket}/${key}: ${others.join(', ')}`);
     }
   }
   return problems;
@@ -72,7 +73,7 @@ function clientsProblems({ clients }: SeedPlan): readonly string[] {
 function faultProblems(fault: FaultPlan, nodes: readonly string[]): readonly string[] {
   const problems: string[] = [];
   for (const node of nodesOf(fault))
-    if (!nodes.includes(node)) problems.push(`fault ${fault.id}: ${node} is no node of the plan`);
+    if (!nodes.includes(node)) problems.push(`fault ${fault.id}: ${node} is not in the plan`);
   if ('from' in fault) {
     const both = [fault.from, fault.to].map((side) => (typeof side === 'string' ? [side] : side));
     const [from = [], to = []] = both;
@@ -93,15 +94,13 @@ function memoryProblems(faults: readonly FaultPlan[]): readonly string[] {
   const [victim] = victims;
   if (victim === undefined) return [];
   if (victims.size > 1)
-    return [`only one node may forget what it had synced; these would: ${[...victims].sort().join(', ')}`];
+    return [`only one node may lose synced data, but these do: ${[...victims].sort().join(', ')}`];
   const others = [...powerless].filter((node) => node !== victim).sort();
   if (others.length === 0) return [];
-  return [
-    `${victim} forgets what it had synced, so no other node may lose power; ${others.join(', ')} would`,
-  ];
+  return [`${victim} loses synced data, so no other node may lose power; found ${others.join(', ')}`];
 }
 
-/** Whether the node loses what it had synced. */
+/** Returns true if the fault destroys synced data. */
 function isForgetful(
   fault: FaultPlan,
 ): fault is Extract<FaultPlan, { kind: 'wipe' | 'restore' | 'bit-flip' | 'loss' }> {
@@ -112,16 +111,16 @@ function reconfigurationProblems({ nodes, reconfiguration }: SeedPlan): readonly
   if (reconfiguration === undefined) return [];
   const { joining, operators } = reconfiguration;
   const problems: string[] = [];
-  if (nodes.length - joining.length < 3) problems.push('there have to be at least three members at first');
+  if (nodes.length - joining.length < 3) problems.push('the cluster must start with at least three members');
   const named = operators.flatMap(({ acts }) =>
     acts.flatMap((act) => [...('node' in act ? [act.node] : []), ...('by' in act ? [act.by] : [])]),
   );
   for (const node of [...joining, ...named])
-    if (!nodes.includes(node)) problems.push(`reconfiguration: ${node} is no node of the plan`);
+    if (!nodes.includes(node)) problems.push(`reconfiguration: ${node} is not in the plan`);
   return problems;
 }
 
-/** The nodes that a fault touches. */
+/** Returns the nodes that a fault affects. */
 export function nodesOf(fault: FaultPlan): readonly string[] {
   if ('node' in fault) return [fault.node];
   if ('nodes' in fault) return fault.nodes;
@@ -130,5 +129,5 @@ export function nodesOf(fault: FaultPlan): readonly string[] {
 
 function duplicates(names: readonly string[], what: string): readonly string[] {
   const twice = names.filter((name, index) => names.indexOf(name) !== index);
-  return [...new Set(twice)].map((name) => `${what} ${name}: is there twice`);
+  return [...new Set(twice)].map((name) => `${what} ${name}: is listed twice`);
 }

@@ -1,33 +1,32 @@
-/** Draws the faults of a plan: which, of whom, when, for how long. */
+/** Generates the kinds, targets, start times and durations of a plan's faults. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultKind, FaultPlan } from './seed-plan.ts';
 
-/** Where the faults happen. */
+/** The constraints for generating faults. */
 export interface FaultField {
   readonly nodes: readonly string[];
-  /** They begin before this. */
+  /** All faults start before this time. */
   readonly spanMs: number;
-  /** Many writes do not wait for the disk: then it pays to take the power away. */
+  /** True if many writes are buffered, which makes power failures worth testing. */
   readonly buffers: boolean;
-  /** Faults of these kinds and no others; absent: a mixture that is drawn. */
+  /** Restricts the kinds of faults. If absent, the mix is random. */
   readonly only?: OnlyFaults | undefined;
 }
 
-/** What is left of the mixture where a seed is about something. */
 export interface OnlyFaults {
-  /** Each as often as it is to weigh; the first happens in any case. */
+  /** Repeat a kind to increase its weight. The first kind always occurs. */
   readonly kinds: readonly CommonFault[];
   readonly count: number;
-  /** The machines that may lose power; absent: any, in most seeds. */
+  /** The machines that may lose power. If absent, any machine may in most seeds. */
   readonly powerOf?: readonly string[] | undefined;
 }
 
 type FaultName = Exclude<FaultKind['kind'], 'move'>;
-/** A fault before it is numbered. */
+/** A fault that has no ID yet. */
 export type Timed = FaultKind & { readonly atMs: number };
 
-/** Kinds that are drawn one by one. The others, which destroy memory, are placed apart: they keep to one node. */
+/** The kinds that are drawn independently. Destructive faults are placed separately, on a single node. */
 const common: readonly CommonFault[] = [
   'crash',
   'suspend',
@@ -46,23 +45,23 @@ const common: readonly CommonFault[] = [
   'clock-stop',
 ];
 
-/** A kind of fault that destroys nothing that was fsynced. */
+/** A kind of fault that destroys no fsynced data. */
 export type CommonFault = Exclude<FaultName, 'bit-flip' | 'wipe' | 'restore' | 'loss'>;
 
-/** An outage that is longer than this is long: at most a minority may have one at a time. */
+/** At most a minority of the nodes may have an outage longer than this at the same time. */
 const longMs = 1000;
 
-/** At least ten faults (but for `only`), in the order of their times, numbered from 1. */
+/** Returns at least ten faults (unless `only` is set), sorted by time and numbered from 1. */
 export function drawFaults(random: SeededRandom, field: FaultField): readonly FaultPlan[] {
   return numbered(drawTimed(random, field));
 }
 
-/** The same, before they are numbered among others. */
+/** Like `drawFaults`, but without IDs. */
 export function drawTimed(random: SeededRandom, field: FaultField): readonly Timed[] {
   return new FaultDraw(random, field).draw();
 }
 
-/** In the order of their times. Sorting is stable, so those at one moment stay in the order in which they were drawn. */
+/** Sorts the faults by time and numbers them. The sort is stable. */
 export function numbered(faults: readonly Timed[]): readonly FaultPlan[] {
   return [...faults].sort((a, b) => a.atMs - b.atMs).map((fault, index) => ({ id: index + 1, ...fault }));
 }
@@ -72,15 +71,15 @@ class FaultDraw {
   readonly #field: FaultField;
   readonly #drawn: Timed[] = [];
   readonly #outages: { readonly node: string; readonly fromMs: number; readonly toMs: number }[] = [];
-  /** The only node that may forget what it had synced. */
+  /** The only node that may lose synced data. */
   readonly #victim: string;
-  /** In percent: how many outages are of some length, or long. */
+  /** The percentage of outages that are medium or long. */
   readonly #severity: number;
-  /** Where times gather, if they do. */
+  /** The times around which faults cluster, if any. */
   readonly #centresMs: readonly number[];
-  /** Whether every machine may lose power, which is so where no disk loses more than that. */
+  /** True if any machine may lose power, which requires that no disk loses synced data. */
   #powerAnywhere = true;
-  /** The only ones that may, where a seed says which. */
+  /** The machines that may lose power, if the seed restricts them. */
   readonly #powerOf: readonly string[];
 
   constructor(random: SeededRandom, field: FaultField) {
@@ -98,7 +97,7 @@ class FaultDraw {
     const { only } = this.#field;
     if (only !== undefined) {
       this.#powerAnywhere = only.powerOf === undefined && random.percent(70);
-      // One of the first kind at least, which the seed is named after.
+      // Include at least one fault of the kind that the profile is named after.
       this.#drawn.push(...this.#drawOne(only.kinds[0] as CommonFault));
       while (this.#drawn.length < only.count) this.#drawn.push(...this.#drawOne(random.pick(only.kinds)));
       return this.#drawn;
@@ -119,7 +118,7 @@ class FaultDraw {
     return this.#drawn;
   }
 
-  /** Each kind as often as it weighs in this seed. */
+  /** Lists each kind as many times as its weight in this seed. */
   #drawKinds(): readonly FaultName[] {
     const random = this.#random;
     for (;;) {
@@ -156,9 +155,8 @@ class FaultDraw {
   }
 
   /**
-   * A node is away while the others go on, and when it comes back the disk of the victim, which may be the same node, has
-   * rotted: what only one of the two knows is what a repair must not forget. Connections may break, so that nothing of the time
-   * alone comes late.
+   * Takes a node away for a while, and corrupts the victim's disk when it returns. The victim may be the same node. The repair must
+   * then keep writes that only one of the two has. Connections may also break, so that no delayed messages arrive.
    */
   #drawRotAfterAbsence(): void {
     const random = this.#random;
@@ -176,9 +174,8 @@ class FaultDraw {
   }
 
   /**
-   * A node is alone for so long that it takes the others for dead, and again as soon as it has found them: it keeps hints for
-   * them, begins to hand them over, and does not end. Its own disk may be slow then, its process may die, and its
-   * connections may break while nothing passes.
+   * Isolates a node until it declares its peers failed, and again as soon as it reconnects. It accumulates hints and starts
+   * replaying them, but can't finish. Its disk may also be slow, its process may crash, and its connections may break.
    */
   #drawLoneliness(): void {
     const random = this.#random;
@@ -210,7 +207,7 @@ class FaultDraw {
     }
   }
 
-  /** Machines lose power while something waits to be written back. */
+  /** Cuts power while machines have unsynced writes. */
   #drawPowerCuts(): void {
     const random = this.#random;
     const count = random.between(4, 9);
@@ -227,7 +224,7 @@ class FaultDraw {
     return { atMs, kind: 'partition', from: [node], to, direction: 'both', forMs };
   }
 
-  /** All streams of the node break. */
+  /** Breaks all streams of the node. */
   #cutOff(from: string, atMs: number): readonly Timed[] {
     return this.#others(from).map((to) => ({ atMs, kind: 'cut', from, to }));
   }
@@ -236,7 +233,7 @@ class FaultDraw {
     return this.#field.nodes.filter((other) => other !== node);
   }
 
-  /** Everybody is down for a moment. */
+  /** Takes all nodes down briefly. */
   #drawBlackout(): void {
     const random = this.#random;
     const atMs = random.between(2000, this.#field.spanMs - 1500);
@@ -247,12 +244,12 @@ class FaultDraw {
     }
   }
 
-  /** What one disk forgot must not be lost on another at the same time. */
+  /** Data that one disk has lost must not also be lost on another. */
   #mayLosePowerTogether(): boolean {
     return !this.#drawn.some(({ kind }) => kind === 'wipe' || kind === 'restore' || kind === 'bit-flip');
   }
 
-  /** One fault; where a form of partition takes several, all of them. */
+  /** Returns one fault, or several for a partition shape that needs them. */
   #drawOne(kind: FaultName): readonly Timed[] {
     const random = this.#random;
     const atMs = this.#time();
@@ -300,7 +297,7 @@ class FaultDraw {
       case 'wipe':
       case 'restore':
       case 'loss':
-        throw new Error(`${kind} is placed apart`);
+        throw new Error(`${kind} must be placed separately`);
     }
   }
 
@@ -323,7 +320,7 @@ class FaultDraw {
       case 'halves':
         return [split(nodes.slice(0, half), nodes.slice(half), 'both')];
       case 'bridge':
-        // The one that is left out speaks with both sides.
+        // The remaining node can reach both sides.
         return [split(nodes.slice(1, half), nodes.slice(half), 'both')];
       case 'ring':
         return ringCuts(nodes).map(([from, to]) => split([from], to, 'both'));
@@ -350,7 +347,7 @@ class FaultDraw {
     return random.percent(70) ? random.between(400, 2000) : random.between(2000, 6000);
   }
 
-  /** How long a node is down: not long if too many are already. */
+  /** Picks a node's downtime, which is short if too many nodes are already down. */
   #outage(node: string, atMs: number): number {
     const wantedMs = this.#duration();
     if (wantedMs <= longMs) return wantedMs;
@@ -385,7 +382,7 @@ class FaultDraw {
   }
 }
 
-/** What to cut so that each speaks with its two neighbours in the order only. */
+/** Returns the cuts that leave each node connected only to its two neighbors. */
 function ringCuts(nodes: readonly string[]): readonly (readonly [from: string, to: readonly string[]])[] {
   return nodes.flatMap((from, index) => {
     const to = nodes.filter((_, other) => other > index + 1 && other - index < nodes.length - 1);

@@ -1,11 +1,11 @@
-/** What a seed is about, and how long and busy it is then. */
+/** Chooses a seed's profile and the settings that depend on it. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withForgetfulNode } from './forgetful-node.ts';
 import type { DetectionTrial, PlanProfile, RepairPlan, SeedPlan } from './seed-plan.ts';
 
-/** In a hundred of the seeds whose members do not change. */
+/** Each profile's percentage of the seeds without membership changes. */
 const shares: Readonly<Record<PlanProfile, number>> = {
   mixed: 44,
   deletes: 16,
@@ -18,9 +18,9 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   'slow-peers': 4,
   'long-absence': 4,
   quiet: 2,
-  // Needs the history of the repository.
+  // Needs the Git history.
   upgrade: 0,
-  // Like `mixed`, and all of them have what half of the others have from seed 1,000 on.
+  // Like `mixed`, but always with CRDT clients. From seed 1,000 on, half of the other seeds have them too.
   updates: 0,
   linearizable: 0,
   watches: 0,
@@ -37,13 +37,13 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   copies: 0,
   addresses: 0,
 };
-/** Of all seeds. */
+/** The percentage of all seeds that have membership changes. */
 const reconfigurationPercent = 20;
 
-/** All of them, the most frequent first. */
+/** All profiles, most frequent first. */
 export const planProfiles: readonly PlanProfile[] = Object.keys(shares) as PlanProfile[];
 
-/** `change`: another stream of chance, so that the other seeds are what they were. */
+/** `change` is a separate random stream, so that seeds without membership changes are unaffected. */
 export function drawProfile(random: SeededRandom, change: SeededRandom): PlanProfile {
   const usual = drawUsual(random);
   return change.percent(reconfigurationPercent) ? change.pick(reconfigurationProfiles) : usual;
@@ -58,12 +58,12 @@ function drawUsual(random: SeededRandom): PlanProfile {
   return 'mixed';
 }
 
-/** Seeds in which tombstones grow old: they take long, so their clients do little. */
+/** Returns true for profiles that run long enough to collect tombstones. Their clients do few operations. */
 export function isLong(profile: PlanProfile): boolean {
   return profile === 'deletes' || profile === 'long-absence';
 }
 
-/** The least grace that a configuration with requests of 2 to 5 s may have, and a little more. */
+/** Uses a grace period slightly above the minimum for request timeouts of 2 to 5 s. */
 export function drawRepair(random: SeededRandom, profile: PlanProfile): RepairPlan {
   const graceMs = random.between(12_000, 15_000);
   const often = random.pick([1_000, 1_500, 2_000]);
@@ -73,7 +73,7 @@ export function drawRepair(random: SeededRandom, profile: PlanProfile): RepairPl
   return isShort ? { graceMs, comparisonMs: exchangeMs } : { comparisonMs: exchangeMs };
 }
 
-/** Takes seconds of a run that is over otherwise, so most seeds have none. */
+/** A trial adds several seconds to a run, so most seeds have none. */
 export function drawTrial(random: SeededRandom, profile: PlanProfile): DetectionTrial | undefined {
   const drawn = random.pick(['crash', 'power', 'link'] as const);
   if (isReconfiguration(profile)) return undefined;
@@ -82,14 +82,15 @@ export function drawTrial(random: SeededRandom, profile: PlanProfile): Detection
 }
 
 /**
- * In most seeds epochs are closed, as soon as the faults allow: a message may be under way for as long as a network is cut, and then reach a
- * node though its sender has forgotten what it says. Nodes compare and open epochs often, so that there is something to close.
+ * Enables vector clock compaction in most seeds, with the shortest safe delay. A partition can hold a message for its whole
+ * duration, and deliver it after the sender has lost the data. Nodes also run anti-entropy and open epochs often, so that there is
+ * something to compact.
  */
 export function withClosedEpochs(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const { profile, faults, repair, rarePaths } = plan;
   const spareMs = random.between(800, 2_500);
   const newEpochs = random.between(5, 40);
-  // Each new map begins the wait anew, so changes of members seldom leave the time. An earlier release could not come back afterwards.
+  // Each new map restarts the delay, so membership changes rarely leave enough time. Compaction also prevents a downgrade.
   const isLeftOut = random.percent(profile !== undefined && isReconfiguration(profile) ? 80 : 15);
   if (isLeftOut || profile === 'upgrade' || repair === undefined) return plan;
   const delaysMs = faults.map((fault) =>

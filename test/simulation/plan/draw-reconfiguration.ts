@@ -1,4 +1,4 @@
-/** Draws how the members change in a seed that is about this, and what fails meanwhile. */
+/** Generates the membership changes of a seed and the faults that accompany them. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type CommonFault, drawTimed, numbered, type Timed } from './draw-faults.ts';
@@ -44,7 +44,7 @@ export function drawReconfiguration(
   }
 }
 
-/** Anything but what destroys memory. */
+/** All faults that destroy no synced data. */
 const usual: readonly CommonFault[] = [
   'crash',
   'crash',
@@ -87,7 +87,7 @@ class ReconfigurationDraw {
     return this.#drawn(nodes, [], [acts], this.#faults(nodes));
   }
 
-  /** A machine or its disk is lost, before a node is replaced or while that goes on. No other machine loses power then. */
+  /** Loses a machine or its disk before or during a replacement. No other machine loses power. */
   replace(): DrawnReconfiguration {
     const random = this.#random;
     const nodes = nodesOf(random.between(5, 7));
@@ -114,7 +114,7 @@ class ReconfigurationDraw {
     return this.#drawn(nodes, joining, [acts], [...this.#faults(nodes, [forgetful]), wiped]);
   }
 
-  /** Two people who do not ask each other. */
+  /** Uses two operators who don't coordinate. */
   churn(): DrawnReconfiguration {
     const random = this.#random;
     const nodes = nodesOf(random.between(5, 7));
@@ -125,14 +125,14 @@ class ReconfigurationDraw {
   }
 
   /**
-   * One gives buckets more copies and fewer, and in the end as many as at first, because checkers compare levels by the last number. Another
-   * one changes the members, or takes back what the first has begun.
+   * One operator changes replication factors and finally restores them, because the checkers use the final value. A second operator
+   * changes the members or aborts the first one's changes.
    */
   copies(): DrawnReconfiguration {
     const random = this.#random;
     const nodes = nodesOf(random.between(5, 7));
     const joining = nodes.slice(-random.between(1, 2));
-    // One bucket always has three copies, so there are always as many members.
+    // One bucket keeps three replicas, so there are always at least three members.
     const buckets = random.pick([['default'], ['default', 'lww'], ['default', 'short-lived']]);
     const changes = this.#times(random.between(2, 6)).map((atMs): OperatorAct => {
       const timeoutMs = random.between(500, random.pick([6_000, 15_000]));
@@ -179,7 +179,7 @@ class ReconfigurationDraw {
     return Array.from({ length: count }, () => random.between(300, this.#spanMs)).sort((a, b) => a - b);
   }
 
-  /** `powerOf`: the only machines that may lose power. */
+  /** `powerOf` lists the only machines that may lose power. */
   #faults(nodes: readonly string[], powerOf?: readonly string[]): readonly Timed[] {
     const random = this.#random;
     const count = random.pick([1, 4, 8, 14]);

@@ -1,20 +1,20 @@
-/** Adds to the weather of another profile clients of linearizable keys, of values that merge by themselves, or of all features at once. */
+/** Adds clients for linearizable keys, CRDTs or all features to another profile's plan. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import type { ClientPlan, FaultPlan, SeedPlan } from './seed-plan.ts';
 import { withScanners, withWatchers } from './whole-bucket-clients.ts';
 
-/** Keys of one client in a seed with all features. */
+/** The most keys per client in a seed with all features. */
 const keysMax = 20;
 
-/** Clients of linearizable keys, which few others disturb. */
+/** Adds clients for linearizable keys, with few other clients. */
 export function withLinearizers(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const linearizers = drawLinearizers(random, plan);
   return { ...plan, profile: 'linearizable', clients: [...linearizers, ...plan.clients.slice(0, 2)] };
 }
 
-/** Clients that compete for a lock while the wall clocks step back and forth. */
+/** Adds clients that compete for a lock while the wall clocks step back and forth. */
 export function withLockHolders(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const firstId = Math.max(0, ...plan.faults.map(({ id }) => id)) + 1;
   const steps = Array.from(
@@ -45,7 +45,7 @@ function drawLinearizers(random: SeededRandom, plan: SeedPlan): readonly ClientP
   });
 }
 
-/** Clients that change values which merge by themselves, on keys of their own. */
+/** Adds clients that update CRDTs on separate keys. */
 export function withUpdaters(random: SeededRandom, plan: SeedPlan, count: number): SeedPlan {
   const keys = ['tally-1', 'tally-2', 'fleeting'].map((key) => ({ bucket: 'default', key }));
   const updaters = Array.from({ length: count }, (_, index): ClientPlan => {
@@ -63,14 +63,14 @@ export function withUpdaters(random: SeededRandom, plan: SeedPlan, count: number
 }
 
 /**
- * Clients of several features beside each other. Each seed leaves some out, because much that happens at once can hide what one of them would
- * show. The seeds are short, so that many can be played.
+ * Adds clients for several features. Each seed omits some, because too much activity can hide a bug. The seeds are short, so that
+ * many can run.
  */
 export function withAllClients(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const isIn = (): boolean => random.percent(60);
   const others = plan.clients.filter(({ profile }) => profile !== 'updater').slice(0, 4);
   let full: SeedPlan = { ...plan, clients: others, partitions: Math.min(16, plan.partitions) };
-  // The checker of scans needs buckets whose number of copies never changes.
+  // The scan checker requires a constant replication factor.
   if (isIn() && plan.profile !== 'copies')
     full = { ...withScanners(random, full), scanners: random.between(1, 2) };
   if (isIn()) full = { ...fewerKeys(withWatchers(random, full)), watchers: random.between(1, 2) };
@@ -80,7 +80,7 @@ export function withAllClients(random: SeededRandom, plan: SeedPlan): SeedPlan {
   return { ...hurried(full), profile: 'everything', repair: { ...full.repair, comparisonMs: exchangeMs } };
 }
 
-/** Reading all keys through all nodes in the end would take half the time of a seed. */
+/** Reduces the keys, because reading them all through every node would take half of the run. */
 function fewerKeys(plan: SeedPlan): SeedPlan {
   const clients = plan.clients.map((client): ClientPlan => {
     const keys = client.keys.slice(0, keysMax);
@@ -91,7 +91,7 @@ function fewerKeys(plan: SeedPlan): SeedPlan {
   return { ...plan, clients };
 }
 
-/** All that is planned begins after three fifths of its time. */
+/** Scales all start times to three fifths. */
 function hurried(plan: SeedPlan): SeedPlan {
   const soon = (ms: number): number => Math.round(ms * 0.6);
   const { reconfiguration } = plan;

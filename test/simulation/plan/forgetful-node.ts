@@ -1,15 +1,15 @@
 /**
- * One machine loses power again and again, and most writes do not wait for the disk. So its replica forgets writes that the others have,
- * and goes on with the same keys in new epochs: the only way in which an epoch of a living store has writes that the store does not know.
+ * A scenario in which one machine repeatedly loses power while most writes are buffered. Its replica loses writes that its peers
+ * have, and continues in new epochs. This is the only way for a live store to be missing writes from its own epochs.
  */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultPlan, SeedPlan } from './seed-plan.ts';
 
-/** In percent: with fewer, somebody waits for the disk all the time, and nothing is forgotten. */
+/** With a lower share, frequent syncs would leave nothing to lose. */
 const bufferedPercent = 97;
 
-/** The other machines keep their power, because nothing is promised of what two replicas forget. The plan may not lose a disk either. */
+/** No other machine loses power, because nothing is guaranteed if two replicas lose data. The plan must not lose a disk either. */
 export function withForgetfulNode(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const node = random.pick(plan.nodes);
   const lastMs = Math.max(...plan.faults.map(({ atMs }) => atMs));

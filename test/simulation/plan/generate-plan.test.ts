@@ -1,4 +1,4 @@
-/** What every seed's plan is, over 2,000 of them. */
+/** Checks properties of the plans of 2,000 seeds. */
 
 import { expect, test } from 'vitest';
 import { checkPlan } from './check-plan.ts';
@@ -8,21 +8,21 @@ import { parsePlan, printPlan } from './plan-file.ts';
 import type { FaultPlan, PlanProfile } from './seed-plan.ts';
 
 const seeds = Array.from({ length: 2000 }, (_, index) => index + 1);
-/** As they are drawn, of all profiles. */
+/** The plans with their own profiles. */
 const drawn = seeds.map((seed) => planOf(seed));
-/** All seeds as if they were mixtures. */
+/** The same seeds with the `mixed` profile. */
 const plans = seeds.map((seed) => planOf(seed, 'mixed'));
 
-test('a seed has one plan, and another seed another', () => {
+test('the seed determines the plan', () => {
   expect(planOf(7)).toEqual(planOf(7));
   expect(new Set(plans.map((plan) => JSON.stringify({ ...plan, seed: 0 }))).size).toBe(plans.length);
 });
 
-test('every plan is sound', () => {
+test('every plan is valid', () => {
   for (const plan of [...drawn, ...plans]) expect(checkPlan(plan), `seed ${plan.seed}`).toEqual([]);
 });
 
-test('every profile has its share of the seeds, and the mixture of a seed does not depend on it', () => {
+test('every profile gets its share of seeds, without affecting the mixed plans', () => {
   const counts = new Map<PlanProfile, number>();
   for (const { seed, profile } of drawn) {
     if (profile === undefined) throw new Error(`seed ${seed} has no profile`);
@@ -57,7 +57,7 @@ test('every profile has its share of the seeds, and the mixture of a seed does n
 
 const some = seeds.slice(0, 200);
 
-test('what a profile is named after happens in each of its seeds', () => {
+test('every seed includes the main fault of its profile', () => {
   const kinds = (profile: PlanProfile): readonly ReadonlySet<string>[] =>
     some.map((seed) => new Set(planOf(seed, profile).faults.map(({ kind }) => kind)));
   const each = (profile: PlanProfile, ...oneOf: readonly FaultPlan['kind'][]): void => {
@@ -73,7 +73,7 @@ test('what a profile is named after happens in each of its seeds', () => {
   for (const found of kinds('quiet')) expect(found.size).toBe(0);
 });
 
-test('a long absence is several times the grace, and is one of a single node', () => {
+test('a long absence affects one node for several grace periods', () => {
   for (const seed of some) {
     const { faults, repair } = planOf(seed, 'long-absence');
     const graceMs = repair?.graceMs ?? Number.POSITIVE_INFINITY;
@@ -85,7 +85,7 @@ test('a long absence is several times the grace, and is one of a single node', (
   }
 });
 
-test('in seeds about deletes tombstones can grow old: time passes, and little is done in it', () => {
+test('delete seeds are long and idle enough to collect tombstones', () => {
   for (const seed of some) {
     const { repair, clients, faults } = planOf(seed, 'deletes');
     expect(repair?.graceMs).toBeLessThanOrEqual(15_000);
@@ -100,9 +100,9 @@ test('in seeds about deletes tombstones can grow old: time passes, and little is
   }
 });
 
-test('every mixture is large enough to find something', () => {
+test('every mixed plan has enough clients and faults', () => {
   for (const plan of plans) {
-    // Those of data types come on top.
+    // CRDT clients are additional.
     const clients = plan.clients.filter(({ profile }) => profile !== 'updater');
     const operations = clients.reduce((sum, client) => sum + client.operations, 0);
     expect(operations).toBeGreaterThanOrEqual(500);
@@ -121,13 +121,13 @@ test('every mixture is large enough to find something', () => {
   }
 });
 
-test('stories of watches are plans that can be kept in files, and leave the first seeds alone', () => {
+test('watch scenarios can be saved, and leave the first seeds unchanged', () => {
   const watched = some.slice(0, 30).map((seed) => planOf(seed, 'watches'));
   for (const plan of watched) expect(parsePlan(JSON.parse(printPlan(plan)))).toEqual(plan);
   expect(watched.findIndex(({ lateWatchersMs }) => lateWatchersMs !== undefined)).toBeGreaterThanOrEqual(19);
 });
 
-test('clients have the time for what they are to do, and faults come while they do it', () => {
+test('clients have enough time for their operations, which overlap the faults', () => {
   for (const plan of plans) {
     const last = plan.faults.at(-1)?.atMs ?? 0;
     expect(last).toBeLessThan(25_000);
@@ -138,7 +138,7 @@ test('clients have the time for what they are to do, and faults come while they 
   }
 });
 
-test('all numbers are integers, so that they read and write the same everywhere', () => {
+test('all numbers are integers, so they serialize exactly', () => {
   const visit = (value: unknown): void => {
     if (typeof value === 'number') expect(Number.isSafeInteger(value)).toBe(true);
     else if (typeof value === 'object' && value !== null) Object.values(value).forEach(visit);
@@ -146,7 +146,7 @@ test('all numbers are integers, so that they read and write the same everywhere'
   plans.slice(0, 200).forEach(visit);
 });
 
-test('seeds differ in the kinds of their faults, and together they have all of them', () => {
+test('seeds use different kinds of faults, and cover all kinds together', () => {
   const kinds = plans.map((plan) => new Set(plan.faults.map(({ kind }) => kind)));
   expect(Math.min(...kinds.map((set) => set.size))).toBeLessThanOrEqual(4);
   expect(Math.max(...kinds.map((set) => set.size))).toBeGreaterThanOrEqual(10);
@@ -154,7 +154,7 @@ test('seeds differ in the kinds of their faults, and together they have all of t
   expect(new Set(plans.flatMap((plan) => plan.clients.map(({ profile }) => profile))).size).toBe(11);
 });
 
-test('disks forget in a quarter of the seeds, bits rot in three of ten, all are down at once in one of ten', () => {
+test('25% of seeds lose a disk, 30% corrupt records, and 10% take all nodes down', () => {
   const share = (has: (faults: readonly FaultPlan[]) => boolean): number =>
     plans.filter((plan) => has(plan.faults)).length / plans.length;
   const forgets = share((faults) => faults.some(({ kind }) => kind === 'wipe' || kind === 'restore'));
@@ -196,7 +196,7 @@ test('clocks jump both ways, by milliseconds and by minutes', () => {
   expect(jumps.filter((ms) => Math.abs(ms) < 10).length).toBeGreaterThan(100);
 });
 
-test('networks are cut in every form', () => {
+test('partitions of every shape occur', () => {
   const forms = new Set(
     plans.flatMap(({ nodes, faults }) =>
       faults.flatMap((fault) => {

@@ -1,6 +1,6 @@
 /**
- * Draws a plan from a seed. Intensities differ from seed to seed, and each seed leaves some kinds of fault out altogether:
- * swarm testing (Groce et al., ISSTA 2012), which finds what a mixture of everything hides.
+ * Generates a plan from a seed. Each seed varies the intensities and omits some kinds of faults entirely. This is swarm testing
+ * (Groce et al., ISSTA 2012), which finds bugs that a uniform mix hides.
  */
 
 import type { RarePath } from '../../../src/env/rare-path.ts';
@@ -26,7 +26,7 @@ import type {
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
 
-/** Keeps the chance that draws a plan apart from that of the world with the same seed. */
+/** Separates the plan's random stream from the world's. */
 const planStream = 0x1_0000_0000 * 0x706c;
 const addressesStream = 0x1_0000_0000 * 0x6164;
 const profileStream = 0x1_0000_0000 * 0x7072;
@@ -44,12 +44,12 @@ const deletingStream = 0x1_0000_0000 * 0x6465;
 const lockingStream = 0x1_0000_0000 * 0x6c6f;
 const restoringStream = 0x1_0000_0000 * 0x7273;
 const everythingStream = 0x1_0000_0000 * 0x616c;
-/** Earlier ones keep the plans with which they found planted bugs. */
+/** Earlier seeds keep the plans that detect planted bugs. */
 const firstSeedWithUpdates = 1_000;
-/** Rot is found by reading all, one partition a second. */
+/** Corruption is found by a full scan, at one partition per second. */
 const rottingPartitionsMax = 32;
 
-/** Register clients share their keys with nobody, and the others share theirs with many. */
+/** Excludes `register` clients, which don't share their keys. */
 const profiles: readonly Exclude<ClientProfile, 'register'>[] = [
   'session',
   'merger',
@@ -62,7 +62,7 @@ const profiles: readonly Exclude<ClientProfile, 'register'>[] = [
   'mixed',
 ];
 
-/** In none of them a disk forgets what an import was told to be stored. */
+/** Profiles in which no disk loses acknowledged imports. */
 const storiesOfExports: readonly PlanProfile[] = [
   'crash',
   'pause',
@@ -72,7 +72,7 @@ const storiesOfExports: readonly PlanProfile[] = [
   'quiet',
 ];
 
-/** What may go on beside linearizable keys, watches and scans. */
+/** The base profiles for linearizable keys, watches and scans. */
 const stories: readonly PlanProfile[] = [
   'mixed',
   'mixed',
@@ -88,7 +88,7 @@ const stories: readonly PlanProfile[] = [
   ...reconfigurationProfiles,
 ];
 
-/** Deletes most of all. */
+/** Weighted toward deletes. */
 const patientProfiles: readonly ClientProfile[] = [
   'deleter',
   'deleter',
@@ -103,10 +103,10 @@ const patientProfiles: readonly ClientProfile[] = [
 
 const lateProfiles: readonly ClientProfile[] = ['deleter', 'deleter', 'session', 'blind', 'retrier', 'mixed'];
 
-/** Rare paths that were added later are drawn apart, so that the seeds keep their plans. */
+/** Newer fault injection points are drawn separately, so that existing seeds keep their plans. */
 type LaterPath = `${'scan' | 'watch'}-${string}` | 'reads-share-early' | 'comparison-ends-late';
 
-/** The highest percentage of each: beyond it little else would happen, or the run would cost too much. */
+/** The maximum percentage for each fault injection point. Higher values would dominate the run or make it too slow. */
 const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
   'group-commit-cut-short': 100,
   'peer-frame-cut-short': 100,
@@ -132,7 +132,7 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
   'epochs-used-up': 20,
 };
 
-/** The plan of a seed: always the same one. `about`: as if the seed were about that. */
+/** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
@@ -180,11 +180,11 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
     const plan = withLinearizers(random, planOf(seed, random.pick(storiesOfExports)));
     return { ...plan, profile: 'restores', partitions: 16, restores: true };
   }
-  // A stream of its own, so that the mixture of a seed is the same whatever else there is.
+  // A separate stream keeps a seed's `mixed` plan independent of the other profiles.
   const choice = new SeededRandom(seed + profileStream);
   const drawn = drawProfile(choice, new SeededRandom(seed + changingStream));
   const change = new SeededRandom(seed + reconfigurationStream);
-  // Seeds that found planted bugs keep their plans so.
+  // This draw preserves the plans of the seeds that detect planted bugs.
   change.next();
   const profile = about ?? drawn;
   const repair = drawRepair(choice, profile);
@@ -222,7 +222,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   return withSharedReads(mayHaveUpdaters(closing));
 }
 
-/** In seeds about updates, and in half of the later ones. An earlier release does not know them. */
+/** Adds CRDT clients to `updates` seeds and to half of the later seeds. Earlier releases don't support them. */
 function mayHaveUpdaters(plan: SeedPlan): SeedPlan {
   const { seed, profile } = plan;
   const random = new SeededRandom(seed + updatingStream);
@@ -231,7 +231,7 @@ function mayHaveUpdaters(plan: SeedPlan): SeedPlan {
   return isDrawn || profile === 'updates' ? withUpdaters(random, plan, count) : plan;
 }
 
-/** Hardly any key is so hot by itself that reads wait for each other. */
+/** Forces shared reads, because few keys are hot enough for reads to queue. */
 function withSharedReads(plan: SeedPlan): SeedPlan {
   if (plan.seed < firstSeedWithUpdates) return plan;
   const random = new SeededRandom(plan.seed + sharingStream);
@@ -239,8 +239,9 @@ function withSharedReads(plan: SeedPlan): SeedPlan {
 }
 
 /**
- * What hurts where owners change. Maps change in a few milliseconds, which faults at any time miss, so many of them wait for the next map;
- * not those that destroy a disk, because operators have to know of these. And what one node alone has synced is easily lost with it.
+ * Targets faults at membership changes. A map changes within milliseconds, which random faults would miss, so many faults wait for
+ * the next map. Wipes and machine losses don't, because operators must know about them. Writes that only one node syncs are also
+ * favored, because they are easily lost.
  */
 function duringChanges(plan: SeedPlan): SeedPlan {
   const random = new SeededRandom(plan.seed + aimStream);
@@ -321,7 +322,7 @@ function drawClocks(
   nodes: readonly string[],
   profile: PlanProfile,
 ): readonly ClockPlan[] {
-  // Good clocks, those that NTP keeps, and those that nobody keeps.
+  // Model accurate clocks, NTP clocks and unmanaged clocks.
   const offsetMax = random.pick(
     profile === 'skew' ? [200_000, 2_000_000, 5_000_000] : [0, 2000, 200_000, 5_000_000],
   );
@@ -343,7 +344,7 @@ function drawClients(
   const shared = drawSharedKeys(random, random.between(4, 10));
   const hot = shared.slice(0, random.between(1, 2));
   const drawn = random.percent(50) ? [random.pick(profiles), random.pick(profiles)] : profiles;
-  // A replica that forgot what it had not synced learns of it from a context: then more clients bring none.
+  // A context tells a replica that it lost unsynced writes, so favor clients that send none.
   const favoured = bufferedPercent === undefined ? drawn : [...drawn, 'blind' as const, 'blind' as const];
   const shares = Array.from({ length: count }, () => random.between(50, 150));
   const sum = shares.reduce((total, share) => total + share, 0);
@@ -358,7 +359,7 @@ function drawClients(
       seed: random.next(),
       operations: own,
       profile,
-      // The rest of the span goes by in waiting for answers.
+      // The rest of the time is spent waiting for responses.
       pauseMs: Math.max(1, Math.floor((spanMs * random.between(50, 75)) / 100 / own)),
       keys: isRegister ? drawOwnKeys(random, name) : drawKeysOfOne(random, shared, hot),
       ...(bufferedPercent !== undefined && { bufferedPercent }),
@@ -367,8 +368,8 @@ function drawClients(
 }
 
 /**
- * Clients of a seed in which what they leave has to grow old. Most do what they do at the beginning and go; what they deleted
- * is left alone then. A few come back to some of the keys again and again, and create anew what may have been collected.
+ * Generates clients for a seed that collects tombstones. Most finish early, so their tombstones can age. A few keep returning to
+ * recreate keys that may have been collected.
  */
 function drawPatientClients(
   random: SeededRandom,
@@ -396,7 +397,7 @@ function drawPatientClients(
       ...(bufferedPercent !== undefined && { bufferedPercent }),
     };
   });
-  // What comes back for a moment somebody has to see.
+  // A continuous reader catches values that reappear only briefly.
   const operations = random.between(40, 90);
   const pauseMs = Math.floor((spanMs * 75) / 100 / operations);
   const name = `c${writers.length + 1}`;
@@ -420,7 +421,7 @@ function drawOwnKeys(random: SeededRandom, client: string): readonly KeyName[] {
   }));
 }
 
-/** The hot ones, which nearly everybody uses, and some of the others. */
+/** Picks the hot keys that most clients share, and some others. */
 function drawKeysOfOne(
   random: SeededRandom,
   shared: readonly KeyName[],
@@ -435,7 +436,7 @@ function drawRarePaths(random: SeededRandom): Readonly<Record<string, number>> {
   const offPercent = random.pick([100, 80, 60, 60, 30]);
   const drawn: Record<string, number> = {};
   for (const [path, max] of Object.entries(rarePathMax)) {
-    // Both are drawn in any case, so that one path more or less does not change all that follows it.
+    // Always draw both, so that toggling one point doesn't shift later draws.
     const isOff = random.percent(offPercent);
     const percent = random.between(1, max);
     if (!isOff) drawn[path] = percent;

@@ -1,6 +1,6 @@
 /**
- * What consensus is known to fail at, played again and again in one seed. A mixture of everything brings each of these about once in thousands of
- * seeds. Few nodes take part, so that most of them own each key.
+ * Scenarios that are known to break consensus protocols, repeated within one seed. Random faults produce each only once in
+ * thousands of seeds. The clusters are small, so most nodes replicate each key.
  */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -20,13 +20,13 @@ const stories: readonly Story[] = [
 ];
 const spanMs = 15_000;
 
-/** Two in five seeds have a story, one after the other. `undefined`: this one has none, and keeps the plan with which it found planted bugs. */
+/** Returns the seed's scenario. Two seeds in five have one, in rotation. The rest keep the plans that detect planted bugs. */
 export function storyOf(seed: number): Story | undefined {
   const place = [undefined, undefined, 0, undefined, 1][seed % 5];
   return place === undefined ? undefined : stories[(Math.floor(seed / 5) * 2 + place) % stories.length];
 }
 
-/** The weather of a plan, with the faults and clients of a story. */
+/** Replaces the plan's faults and clients with those of the scenario. */
 export function withStory(random: SeededRandom, plan: SeedPlan, story: Story): SeedPlan {
   const nodes = plan.nodes.slice(0, story === 'half-reached' ? 5 : random.between(3, 4));
   const clocks = plan.clocks.filter(({ node }) => nodes.includes(node));
@@ -47,9 +47,9 @@ function drawClients(random: SeededRandom, story: Story): readonly ClientPlan[] 
     ...Array.from({ length: random.between(3, 4) }, (_, index) =>
       client(`l${index + 1}`, 'linearizer', keys),
     ),
-    // Somebody has to look at the right moment.
+    // Pollers catch states that are visible only briefly.
     ...(story === 'half-reached' ? ['p1', 'p2', 'p3'].map((name) => client(name, 'poller', keys, 4)) : []),
-    // While disks are slow, additions wait for each other, and are made together.
+    // On slow disks, additions queue up and are applied together.
     ...(story === 'blackouts' ? ['t1', 't2', 't3', 't4', 't5', 't6'] : ['t1', 't2', 't3']).map((name) =>
       client(name, 'counter', ['count', plainKey], story === 'blackouts' ? 2 : 1),
     ),
@@ -82,7 +82,7 @@ class StoryDraw {
         return this.#repeat([1_000, 1_600], (atMs) => this.#halfReached(atMs));
       case 'rot-in-turn':
       case 'wiped-in-turn': {
-        // One disk only: no protocol with three copies keeps what two forget.
+        // Only one disk may lose data, because three replicas can't survive two losses.
         const victim = this.#random.pick(this.#nodes);
         return this.#repeat([3_000, 4_500], (atMs) => this.#inTurn(atMs, victim, story));
       }
@@ -103,7 +103,7 @@ class StoryDraw {
     return drawn;
   }
 
-  /** All lose power in one moment, and their disks were slow: whatever was acknowledged too early is gone. */
+  /** Slows all disks and then cuts all power at once, which loses anything acknowledged too early. */
   #blackout(atMs: number): readonly Timed[] {
     const random = this.#random;
     const factor = random.pick([20, 50]);
@@ -113,7 +113,7 @@ class StoryDraw {
     ]);
   }
 
-  /** A node reaches one other. Others reach that one, and so hear of writes that no majority has. */
+  /** Lets a node reach only one peer. Others reach that peer too, and learn of writes that no majority has. */
   #halfReached(atMs: number): readonly Timed[] {
     const node = this.#random.pick(this.#nodes);
     const to = this.#others([node]);
@@ -122,7 +122,7 @@ class StoryDraw {
     return [{ atMs, kind: 'partition', from: [node], to, direction: 'both', forMs }];
   }
 
-  /** A node misses writes. When it is back, another one has forgotten them, and a third one, which has them, is away. */
+  /** Makes one node miss writes. When it returns, a second node has lost them and the third is down. */
   #inTurn(atMs: number, victim: string, story: 'rot-in-turn' | 'wiped-in-turn'): readonly Timed[] {
     const random = this.#random;
     const behind = random.pick(this.#others([victim]));

@@ -1,10 +1,10 @@
-/** Plans as files: a failing seed that was made smaller is kept as JSON. Nothing that was read is believed. */
+/** Reads and writes plans as JSON, and validates all input. */
 
 import { z } from 'zod';
 import { checkPlan } from './check-plan.ts';
 import type { SeedPlan } from './seed-plan.ts';
 
-/** What is no plan, with everything that is wrong with it. */
+/** Lists all problems with an invalid plan. */
 export class PlanError extends Error {
   override readonly name = 'PlanError';
   readonly problems: readonly string[];
@@ -174,7 +174,7 @@ const plan = z.strictObject({
     .optional(),
 });
 
-/** The plan in what was read from a file. Throws `PlanError` with all that is wrong. */
+/** Validates parsed JSON as a plan. Throws `PlanError` if it is invalid. */
 export function parsePlan(value: unknown): SeedPlan {
   const parsed = plan.safeParse(value);
   if (!parsed.success) {
@@ -185,14 +185,14 @@ export function parsePlan(value: unknown): SeedPlan {
   return parsed.data;
 }
 
-/** As JSON files are formatted in this repository: what fits on a line is on one, so plans can be compared line by line. */
+/** Formats JSON in the repository's style, keeping short values on one line so that plans diff well. */
 export function printPlan(value: unknown): string {
   return `${printJson(value, '', 0)}\n`;
 }
 
 const lineWidth = 110;
 
-/** `used`: how much of its first line is taken already, the comma after it included. */
+/** `used` is the width already taken on the first line, including the trailing comma. */
 function printJson(value: unknown, indent: string, used: number): string {
   const flat = printFlat(value);
   if (typeof value !== 'object' || value === null || used + flat.length <= lineWidth) return flat;

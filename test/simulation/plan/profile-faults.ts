@@ -1,6 +1,6 @@
 /**
- * The faults of seeds that are about something (`PlanProfile`): much of one thing, told as a story where it needs one, and a
- * little of others around it. What a mixture of everything brings about once in thousands of seeds comes here in most.
+ * Generates the faults for each `PlanProfile`: many of one kind, or a scenario, plus a few others. Most such seeds reach states
+ * that a uniform mix reaches once in thousands of seeds.
  */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -30,7 +30,7 @@ type Drawn = Exclude<
   | 'addresses'
 >;
 
-/** The faults of a seed with this profile, in the order of their times. */
+/** Returns the profile's faults in time order. */
 export function drawProfileFaults(
   random: SeededRandom,
   profile: Drawn,
@@ -42,7 +42,7 @@ export function drawProfileFaults(
 class ProfileDraw {
   readonly #random: SeededRandom;
   readonly #field: ProfileField;
-  /** What the seed is about happens to this node. */
+  /** The node that the profile's main fault targets. */
   readonly #victim: string;
 
   constructor(random: SeededRandom, field: ProfileField) {
@@ -96,7 +96,7 @@ class ProfileDraw {
           'half-open',
           'slow-link',
           'suspend',
-          // How old a tombstone is must not be told by one clock alone.
+          // A tombstone's age must not depend on a single clock.
           'clock-jump',
         ];
         return [
@@ -113,7 +113,7 @@ class ProfileDraw {
     return drawTimed(random, { ...this.#field, only: { kinds, count: random.between(least, most) } });
   }
 
-  /** Beside a disk that forgets no other machine may lose power. */
+  /** Draws background faults. No other machine may lose power while one disk loses data. */
   #aroundLosses([least, most]: readonly [number, number]): readonly Timed[] {
     const random = this.#random;
     const kinds = ['crash', 'restart', 'partition', 'cut', 'suspend', 'client-cut'] as const;
@@ -121,7 +121,7 @@ class ProfileDraw {
     return drawTimed(random, { ...this.#field, only });
   }
 
-  /** The disk of the victim is emptied, or put back by anything between a moment and all its life. */
+  /** Wipes the victim's disk, or rolls it back by a random amount. */
   #losses(kind: 'wipe' | 'restore'): readonly Timed[] {
     const random = this.#random;
     const node = this.#victim;
@@ -133,7 +133,7 @@ class ProfileDraw {
     });
   }
 
-  /** One or two nodes answer late for most of the run, each for its own reason. */
+  /** Slows one or two nodes for most of the run, each in its own way. */
   #slowness(): readonly Timed[] {
     const random = this.#random;
     const nodes = random.percent(40)
@@ -163,7 +163,7 @@ class ProfileDraw {
     }
   }
 
-  /** The victim misses nearly everything, and comes back before the end, or when all faults end. */
+  /** Keeps the victim away for most of the run. It returns near the end or when the faults end. */
   #longAbsence(): readonly Timed[] {
     const random = this.#random;
     const { spanMs } = this.#field;
@@ -174,7 +174,7 @@ class ProfileDraw {
     return this.#absence(this.#victim, atMs, endMs - atMs);
   }
 
-  /** Replicas are away for a while: when something is deleted, when it is collected, or all the time between. */
+  /** Takes replicas away during deletion, collection or the time in between. */
   #absences(): readonly Timed[] {
     const random = this.#random;
     const { spanMs } = this.#field;
@@ -184,13 +184,13 @@ class ProfileDraw {
     while (atMs < spanMs - 3_000) {
       const forMs = random.between(300, random.pick([2_000, 6_000, 20_000]));
       absences.push(...this.#absence(random.pick(some), atMs, Math.min(forMs, spanMs - atMs)));
-      // One after the other: with two of three away for long nobody deletes anything.
+      // Absences don't overlap, because deletes fail with two of three replicas down.
       atMs += forMs + random.between(500, random.pick([3_000, 10_000]));
     }
     return absences;
   }
 
-  /** The node is not there for anybody, by one of the ways in which that comes about. */
+  /** Makes the node unreachable in a randomly chosen way. */
   #absence(node: string, atMs: number, forMs: number): readonly Timed[] {
     const random = this.#random;
     switch (random.pick(['crash', 'isolation', 'isolation', 'deaf', 'suspend'] as const)) {

@@ -1,6 +1,6 @@
 /**
- * What clients that follow changes are known to miss, played again and again in one seed. A mixture of everything brings each of these about once in
- * hundreds of seeds.
+ * Scenarios that are known to make watches miss changes, repeated within one seed. Random faults produce each only once in hundreds
+ * of seeds.
  */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -10,7 +10,7 @@ import type { ClientPlan, SeedPlan } from './seed-plan.ts';
 type Story = 'restarts' | 'far-behind' | 'long-comparisons' | 'begun-apart';
 
 const stories: readonly Story[] = ['restarts', 'far-behind', 'long-comparisons', 'begun-apart'];
-/** Earlier ones keep the plans with which they found planted bugs. */
+/** Earlier seeds keep the plans that detect planted bugs. */
 const firstSeed = 20;
 const spanMs = 12_000;
 
@@ -28,23 +28,23 @@ const settings: Readonly<Record<Story, Setting>> = {
     writers: 5,
     keysOfEach: 60,
     comparisonMs: 1_000,
-    // Homes miss writes for a while, and learn of them by the next comparison.
+    // Replicas miss writes until the next anti-entropy exchange.
     rarePaths: { 'comparison-ends-late': 70, 'replica-overloaded': 25, 'hint-batch-of-one': 100 },
   },
-  // Whoever begins to watch has to have read all keys before the nodes hear each other again.
+  // A new watcher must finish reading all keys before the partition heals.
   'begun-apart': { writers: 3, keysOfEach: 20, comparisonMs: 200, rarePaths: {} },
 };
-/** When a node is cut off, while clients begin to watch through it. */
+/** The times at which a node is isolated while clients start watching through it. */
 const apartMs = [1_000, 6_500];
 
-/** Every other seed has a story, one after the other. `undefined`: this one has none. */
+/** Returns the seed's scenario. Every second seed has one, in rotation. */
 export function watchStoryOf(seed: number): Story | undefined {
   return seed < firstSeed || seed % 2 === 1 ? undefined : stories[(seed / 2) % stories.length];
 }
 
-/** The disks and clocks of a plan, with the faults and clients of a story. */
+/** Replaces the plan's faults and clients with those of the scenario. */
 export function withWatchStory(random: SeededRandom, plan: SeedPlan, story: Story): SeedPlan {
-  // Of three nodes each is a home of all keys, and follows itself. With five it also follows others, which takes time.
+  // With three nodes, each replicates every key and follows its own log. With five, nodes also follow remote logs, which is slower.
   const nodes = plan.nodes.slice(0, story === 'far-behind' ? 5 : 3);
   const { trial: _, ...rest } = plan;
   const { comparisonMs: exchangeMs, rarePaths } = settings[story];
@@ -70,7 +70,7 @@ export function withWatchStory(random: SeededRandom, plan: SeedPlan, story: Stor
   };
 }
 
-/** Each key is written once: a change that was not told stays unknown. */
+/** Each key is written once, so a later change can't hide a missed one. */
 function drawWriters(random: SeededRandom, { writers, keysOfEach }: Setting): readonly ClientPlan[] {
   return Array.from({ length: writers }, (_, index): ClientPlan => {
     const number = index + 1;
@@ -118,7 +118,7 @@ function drawFaults(random: SeededRandom, nodes: readonly string[], story: Story
   }
 }
 
-/** Two nodes follow a third one over slow links, one change at a time, until it is lost. */
+/** Makes two nodes follow a third over slow links, one change at a time, until it is lost. */
 function farBehind(random: SeededRandom, nodes: readonly string[], atMs: number): readonly Timed[] {
   const node = random.pick(nodes);
   const others = nodes.filter((other) => other !== node);

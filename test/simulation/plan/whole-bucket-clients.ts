@@ -1,11 +1,11 @@
-/** Adds to the weather of another profile clients that work on whole buckets: watchers, scanners, and those that delete ranges. */
+/** Adds watchers, scanners or range deleters to another profile's plan. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { ClientPlan, SeedPlan } from './seed-plan.ts';
 
 const quietMs = 2_000;
 
-/** Clients that follow all changes. Many keys are written once: a change that was not told stays unknown. */
+/** Adds watchers. Many keys are written once, so a later change can't hide a missed one. */
 export function withWatchers(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const watchers = random.between(3, 6);
   const rarePaths = { ...plan.rarePaths, 'watch-piece-of-one': random.pick([0, 50, 90]) };
@@ -30,13 +30,13 @@ export function withWatchers(random: SeededRandom, plan: SeedPlan): SeedPlan {
     profile: 'watches',
     watchers,
     rarePaths,
-    // A watch can go on at another home once that has been compared.
+    // A watch can move to another replica after an anti-entropy exchange with it.
     repair: { ...plan.repair, comparisonMs: random.pick([200, 400, 1_000]) },
     clients: [...writers, ...plan.clients.slice(0, 4)],
   };
 }
 
-/** Some more keys in few partitions, with and without a group, and clients that scan them. */
+/** Adds scanners, and more keys with and without a group in a few partitions. */
 export function withScanners(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const keys = Array.from({ length: 20 }, (_, index) => {
     const group = ['', 'g1:', 'g2:'][index % 3];
@@ -53,7 +53,7 @@ export function withScanners(random: SeededRandom, plan: SeedPlan): SeedPlan {
     profile: 'scans',
     partitions: random.pick([8, 16]),
     clients: [...writers, ...plan.clients.slice(0, 4)],
-    // The first key with a group needs all members up.
+    // The first write to a key group requires all members to be up.
     faults: plan.faults.map((fault) => ({ ...fault, atMs: fault.atMs + quietMs })),
     rarePaths: {
       ...plan.rarePaths,
@@ -64,7 +64,7 @@ export function withScanners(random: SeededRandom, plan: SeedPlan): SeedPlan {
   };
 }
 
-/** Clients that delete ranges and write to them. What they may delete is told by a time, so no clock is wrong. */
+/** Adds range deleters. Clocks must be correct, because the cutoff is a timestamp. */
 export function withRangeDeleters(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const clocks = plan.nodes.map((node) => ({ node, wallOffsetMicros: 0, driftPpm: 0 }));
   const clients = plan.clients.slice(0, 3);

@@ -1,12 +1,10 @@
-/** Right flags and wrong ones. */
-
 import { expect, test } from 'vitest';
 import { readArguments } from './arguments.ts';
 
 const read = (line: string): ReturnType<typeof readArguments> =>
   readArguments(line.split(' ').filter((word) => word !== ''));
 
-test('without flags 100 fresh seeds run in two processes', () => {
+test('defaults to 100 new seeds in two processes', () => {
   expect(read('')).toEqual({
     kind: 'campaign',
     first: undefined,
@@ -26,7 +24,7 @@ test('without flags 100 fresh seeds run in two processes', () => {
   });
 });
 
-test('a seed can be traced, drawn, shrunk and kept', () => {
+test('parses the flags to trace, chart, shrink and save a seed', () => {
   expect(
     read('--seed 42 --trace --only client,fault --key default/k1 --node n2 --from-ms 0 --to-ms 9'),
   ).toMatchObject({
@@ -47,56 +45,53 @@ test('a seed can be traced, drawn, shrunk and kept', () => {
 });
 
 test.each([
-  ['--seeds many', '--seeds: a whole number from 1; found many'],
-  ['--seeds 0', '--seeds: a whole number from 1; found 0'],
-  ['--jobs 1000', '--jobs: a whole number from 1 to 64; found 1000'],
-  ['--trace', '--trace is about one run: add --seed NUMBER or --plan FILE'],
-  ['--seed 1 --seeds 10', '--seeds is about many seeds: leave it out, or leave --seed and --plan out'],
-  ['--seed 1 --plan x', '--seed and --plan: give one of them, for a plan holds its seed'],
+  ['--seeds many', '--seeds: expected an integer from 1; found many'],
+  ['--seeds 0', '--seeds: expected an integer from 1; found 0'],
+  ['--jobs 1000', '--jobs: expected an integer from 1 to 64; found 1000'],
+  ['--trace', '--trace requires a single run: add --seed NUMBER or --plan FILE'],
+  ['--seed 1 --seeds 10', '--seeds cannot be used with --seed or --plan'],
+  ['--seed 1 --plan x', '--seed cannot be used with --plan, because a plan includes its seed'],
   ['--seed 1 --key default/k', '--key filters the trace: add --trace'],
-  ['--seed 1 --trace --key k', '--key: a bucket and a key, like default/k1; found k'],
+  ['--seed 1 --trace --key k', '--key: expected a bucket and a key, like default/k1; found k'],
   [
     '--seed 1 --trace --only net',
-    '--only: net is none of fault, process, client, frame, stream, disk, log, check',
+    '--only: net is not one of fault, process, client, frame, stream, disk, log, check',
   ],
-  [
-    '--seed 1 --from-ms 5',
-    '--from-ms and --to-ms are about the trace and the chart: add --trace or --chart FILE',
-  ],
-  ['--seed 1 --trace --from-ms 5 --to-ms 5', '--to-ms has to be after --from-ms; found 5 to 5'],
-  ['--seed 1 --out x', '--out names the file of the smaller plan: add --shrink'],
-  ['--seed 1 --keep x', '--keep NAME and --bug "what was wrong" belong together'],
-  ['--seed 1 --keep A --bug x', '--keep: a name like late-write-taken-for-lost; found A'],
+  ['--seed 1 --from-ms 5', '--from-ms and --to-ms require --trace or --chart FILE'],
+  ['--seed 1 --trace --from-ms 5 --to-ms 5', '--to-ms must be after --from-ms; found 5 to 5'],
+  ['--seed 1 --out x', '--out requires --shrink'],
+  ['--seed 1 --keep x', '--keep NAME and --bug TEXT must be used together'],
+  ['--seed 1 --keep A --bug x', '--keep: expected a name like late-write-taken-for-lost; found A'],
   [
     '--profile nothing',
-    '--profile: one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, locks, restores, everything, grow, shrink, replace, churn, copies, addresses; found nothing',
+    '--profile: expected one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, locks, restores, everything, grow, shrink, replace, churn, copies, addresses; found nothing',
   ],
-  ['--plan x.json --profile crash', '--profile is about seeds, and a plan is drawn already: leave it out'],
+  ['--plan x.json --profile crash', '--profile cannot be used with --plan'],
   [
     '--seed 1 --keep x --bug y --broken z',
-    '--keep keeps plans that the store as it is fails: leave --broken out',
+    '--keep cannot be used with --broken, because it saves only real failures',
   ],
-  ['--seed 1 --seed 2', '--seed is given twice: leave one of them out'],
-  ['--seed -5', '--seed: a whole number from 1; found -5'],
-  ['--seed 1 --chart=', '--chart: the name of a file; found nothing'],
-  ['--seed 1 --json --hashes', '--json and --hashes: give one of them'],
-  ['--seed 1 --json --trace', '--json prints no text: leave --trace and --shrink out'],
-])('%s is refused, and told what to do', (line, problem) => {
+  ['--seed 1 --seed 2', '--seed was given twice'],
+  ['--seed -5', '--seed: expected an integer from 1; found -5'],
+  ['--seed 1 --chart=', '--chart: expected a file name'],
+  ['--seed 1 --json --hashes', '--json cannot be used with --hashes'],
+  ['--seed 1 --json --trace', '--json cannot be used with --trace or --shrink'],
+])('rejects %s with a helpful message', (line, problem) => {
   expect(read(line)).toEqual({ kind: 'wrong', problem });
 });
 
-test('texts of nothing are refused, and spaces between kinds are not', () => {
+test('rejects blank values but allows spaces between kinds', () => {
   expect(readArguments(['--seed', '1', '--keep', 'x', '--bug', ' '])).toMatchObject({
-    problem: '--bug: say in a sentence what was wrong; found nothing',
+    problem: '--bug: expected a one-sentence description of the bug',
   });
   expect(readArguments(['--seed', '1', '--trace', '--only', ' , '])).toMatchObject({
-    problem: expect.stringMatching(/^--only: one or more of .*; found nothing$/),
+    problem: expect.stringMatching(/^--only: expected one or more of .*; found nothing$/),
   });
   expect(readArguments(['--seed', '1', '--trace', '--only', 'client, fault'])).toMatchObject({
     trace: { only: ['client', 'fault'] },
   });
 });
 
-test('an unknown flag is refused', () => {
+test('rejects an unknown flag', () => {
   expect(read('--sed 4')).toMatchObject({ kind: 'wrong', problem: expect.stringContaining("'--sed'") });
 });

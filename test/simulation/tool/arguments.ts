@@ -1,4 +1,4 @@
-/** The flags of `npm run simulate`, read and checked before anything runs. */
+/** Parses and validates the flags of `npm run simulate`. */
 
 import { parseArgs } from 'node:util';
 import type { TraceKind } from '../kernel/trace.ts';
@@ -6,46 +6,45 @@ import { planProfiles } from '../plan/draw-profile.ts';
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { TraceFilter } from './trace-filter.ts';
 
-/** What to do. */
 export type Command =
   | { readonly kind: 'help' }
   | ({ readonly kind: 'campaign' } & Campaign)
   | ({ readonly kind: 'single' } & Single)
-  /** Not understood: what to change, in a sentence. */
+  /** Invalid flags, with a message for the user. */
   | { readonly kind: 'wrong'; readonly problem: string };
 
-/** Many seeds, in several processes. */
+/** A run of many seeds in several processes. */
 export interface Campaign {
-  /** `undefined`: a random one is drawn, and printed. */
+  /** If `undefined`, the first seed is random and is printed. */
   readonly first: number | undefined;
   readonly seeds: number;
   readonly jobs: number;
   readonly broken: string | undefined;
-  /** What all seeds are to be about; `undefined`: what each draws. */
+  /** Overrides the profile of every seed. */
   readonly profile: PlanProfile | undefined;
   readonly output: 'text' | 'json' | 'hashes';
-  /** No more seeds are begun after so many have failed. */
+  /** No more seeds start after this many failures. */
   readonly failuresMax: number;
-  /** Nor after so long. `undefined`: all seeds are run. */
+  /** No more seeds start after this many minutes. */
   readonly minutesMax: number | undefined;
 }
 
-/** One plan, in this process. */
+/** A run of one plan in this process. */
 export interface Single {
   readonly source:
     | { readonly kind: 'seed'; readonly seed: number }
     | { readonly kind: 'file'; readonly path: string };
   readonly broken: string | undefined;
-  /** What the seed is to be about; `undefined`: what it draws. */
+  /** Overrides the seed's profile. */
   readonly profile: PlanProfile | undefined;
   readonly output: 'text' | 'json' | 'hashes';
-  /** `undefined`: no trace is printed. */
+  /** If `undefined`, no trace is printed. */
   readonly trace: TraceFilter | undefined;
-  /** For the chart; where the trace has its own, the same. */
+  /** The chart's filter, which equals the trace's if there is one. */
   readonly filter: TraceFilter;
-  /** File to write. */
+  /** The output file for the chart. */
   readonly chart: string | undefined;
-  /** File to write the smaller plan to. */
+  /** The output file for the shrunk plan. */
   readonly shrinkTo: string | undefined;
   readonly keep: { readonly name: string; readonly bug: string } | undefined;
 }
@@ -53,34 +52,34 @@ export interface Single {
 export const usage = `npm run simulate -- [flags]
 
 Many seeds
-  --seeds 100          how many (default: 100)
-  --first 1            the first of them (default: drawn at random, and printed)
-  --jobs 2             processes that run at a time (default: 2)
-  --failures 20        begin no more seeds after so many have failed (default: 20)
-  --minutes 10         nor after so long; the summary says how many it were
+  --seeds 100          number of seeds (default: 100)
+  --first 1            first seed (default: random)
+  --jobs 2             number of parallel processes (default: 2)
+  --failures 20        stop after this many failures (default: 20)
+  --minutes 10         stop starting seeds after this many minutes
 
 One run
-  --seed 42            this seed
-  --plan file.json     a plan from a file: a shrunk one, or a regression
-  --trace              print what happened, line by line; with any of
+  --seed 42            run this seed
+  --plan file.json     run a shrunk plan or a regression from a file
+  --trace              print every event, optionally filtered by:
     --only client,fault    kinds: fault, process, client, frame, stream, disk, log, check
-    --key default/k1       one key (and what concerns no key, with --only)
-    --node n2              one node or client, as either end
+    --key default/k1       one key (plus events without a key, with --only)
+    --node n2              one node or client, at either end
     --from-ms, --to-ms     a window of virtual time, for the trace and the chart
   --chart out.html     draw a sequence chart of the time around the violation, or of --from-ms to --to-ms
-  --shrink             leave out faults, clients and operations while it still fails, and write the plan to
-    --out file.json        (default: kindred-seed-N.json)
+  --shrink             remove faults, clients and operations while the plan still fails
+    --out file.json        where to write the shrunk plan (default: kindred-seed-N.json)
   --keep name --bug "what was wrong"
-                       save the failing plan, shrunk with --shrink, as a regression that the tests run
+                       save the failing plan (after --shrink, if given) as a regression test
 
 Both
-  --broken name        with a known bug put in: a wrong name lists them all
-  --profile deletes    as if the seeds were about that: a wrong name lists what there is
+  --broken name        enable a planted bug (an unknown name lists them all)
+  --profile deletes    use this profile for every seed (an unknown name lists them all)
   --hashes             print "seed hash" lines only, to compare machines and versions of Node
-  --json               one JSON object a line instead of text
+  --json               print one JSON object per line instead of text
   --help
 
-Exit codes: 0 nothing failed, 1 a promise was broken, 2 the flags were wrong, 130 ended by Ctrl-C.
+Exit codes: 0 success, 1 a guarantee was violated, 2 invalid flags, 130 interrupted.
 `;
 
 const kinds: readonly TraceKind[] = ['fault', 'process', 'client', 'frame', 'stream', 'disk', 'log', 'check'];
@@ -116,10 +115,9 @@ type Values = ReturnType<typeof parseValues>;
 const forOneRun = ['trace', 'only', 'key', 'node', 'from-ms', 'to-ms', 'chart', 'shrink', 'out'] as const;
 const forMany = ['seeds', 'first', 'jobs', 'failures', 'minutes'] as const;
 
-/** Thrown inside only. */
 class WrongFlag extends Error {}
 
-/** Reads the flags. What contradicts itself is refused: a flag that would do nothing was meant to do something. */
+/** Parses the flags. Rejects conflicting flags and flags that would have no effect. */
 export function readArguments(argv: readonly string[]): Command {
   try {
     const values = parseValues(argv);
@@ -136,7 +134,7 @@ export function readArguments(argv: readonly string[]): Command {
 }
 
 function parseValues(argv: readonly string[]) {
-  // A negative number looks like a flag; what is wrong with it is said where it is read.
+  // A negative number looks like a flag. Pass it as a value, so that it gets a useful error.
   const args: string[] = [];
   for (const word of argv) {
     const last = args.at(-1) ?? '';
@@ -146,14 +144,14 @@ function parseValues(argv: readonly string[]) {
   const { values, tokens } = parseArgs({ args, options: flags, allowPositionals: false, tokens: true });
   const names = tokens.flatMap((token) => (token.kind === 'option' ? [token.name] : []));
   const twice = names.find((name, index) => names.indexOf(name) !== index);
-  if (twice !== undefined) throw new WrongFlag(`--${twice} is given twice: leave one of them out`);
+  if (twice !== undefined) throw new WrongFlag(`--${twice} was given twice`);
   return values;
 }
 
 function campaign(values: Values): Campaign {
   for (const flag of [...forOneRun, 'keep', 'bug'] as const) {
     if (values[flag] !== undefined)
-      throw new WrongFlag(`--${flag} is about one run: add --seed NUMBER or --plan FILE`);
+      throw new WrongFlag(`--${flag} requires a single run: add --seed NUMBER or --plan FILE`);
   }
   return {
     first: whole(values, 'first', undefined),
@@ -169,36 +167,31 @@ function campaign(values: Values): Campaign {
 
 function single(values: Values): Single {
   if (values.seed !== undefined && values.plan !== undefined)
-    throw new WrongFlag('--seed and --plan: give one of them, for a plan holds its seed');
+    throw new WrongFlag('--seed cannot be used with --plan, because a plan includes its seed');
   for (const flag of forMany) {
-    if (values[flag] !== undefined)
-      throw new WrongFlag(`--${flag} is about many seeds: leave it out, or leave --seed and --plan out`);
+    if (values[flag] !== undefined) throw new WrongFlag(`--${flag} cannot be used with --seed or --plan`);
   }
   if (values.plan !== undefined && values.profile !== undefined)
-    throw new WrongFlag('--profile is about seeds, and a plan is drawn already: leave it out');
+    throw new WrongFlag('--profile cannot be used with --plan');
   const filter = traceFilter(values);
   const filtered = (['only', 'key', 'node'] as const).find((flag) => values[flag] !== undefined);
   if (filtered !== undefined && values.trace !== true)
     throw new WrongFlag(`--${filtered} filters the trace: add --trace`);
   if (values.trace !== true && values.chart === undefined && (filter.fromMs ?? filter.toMs) !== undefined)
-    throw new WrongFlag(
-      '--from-ms and --to-ms are about the trace and the chart: add --trace or --chart FILE',
-    );
-  if (values.out !== undefined && values.shrink !== true)
-    throw new WrongFlag('--out names the file of the smaller plan: add --shrink');
+    throw new WrongFlag('--from-ms and --to-ms require --trace or --chart FILE');
+  if (values.out !== undefined && values.shrink !== true) throw new WrongFlag('--out requires --shrink');
   if ((values.keep === undefined) !== (values.bug === undefined))
-    throw new WrongFlag('--keep NAME and --bug "what was wrong" belong together');
+    throw new WrongFlag('--keep NAME and --bug TEXT must be used together');
   if (values.keep !== undefined && !/^[a-z0-9]+(-[a-z0-9]+)*$/.test(values.keep))
-    throw new WrongFlag(`--keep: a name like late-write-taken-for-lost; found ${values.keep}`);
-  if (values.bug?.trim() === '')
-    throw new WrongFlag('--bug: say in a sentence what was wrong; found nothing');
+    throw new WrongFlag(`--keep: expected a name like late-write-taken-for-lost; found ${values.keep}`);
+  if (values.bug?.trim() === '') throw new WrongFlag('--bug: expected a one-sentence description of the bug');
   if (values.keep !== undefined && values.broken !== undefined)
-    throw new WrongFlag('--keep keeps plans that the store as it is fails: leave --broken out');
+    throw new WrongFlag('--keep cannot be used with --broken, because it saves only real failures');
   for (const flag of ['plan', 'chart', 'out'] as const)
-    if (values[flag] === '') throw new WrongFlag(`--${flag}: the name of a file; found nothing`);
+    if (values[flag] === '') throw new WrongFlag(`--${flag}: expected a file name`);
   const mode = output(values);
   if (mode !== 'text' && (values.trace ?? values.shrink) !== undefined)
-    throw new WrongFlag(`--${mode} prints no text: leave --trace and --shrink out`);
+    throw new WrongFlag(`--${mode} cannot be used with --trace or --shrink`);
   const source =
     values.plan !== undefined
       ? ({ kind: 'file', path: values.plan } as const)
@@ -223,13 +216,14 @@ function single(values: Values): Single {
 function profile({ profile: name }: Values): PlanProfile | undefined {
   if (name === undefined) return undefined;
   const found = planProfiles.find((one) => one === name);
-  if (found === undefined) throw new WrongFlag(`--profile: one of ${planProfiles.join(', ')}; found ${name}`);
+  if (found === undefined)
+    throw new WrongFlag(`--profile: expected one of ${planProfiles.join(', ')}; found ${name}`);
   return found;
 }
 
 function output(values: Values): 'text' | 'json' | 'hashes' {
   if (values.json === true && values.hashes === true)
-    throw new WrongFlag('--json and --hashes: give one of them');
+    throw new WrongFlag('--json cannot be used with --hashes');
   if (values.json === true) return 'json';
   return values.hashes === true ? 'hashes' : 'text';
 }
@@ -239,15 +233,17 @@ function traceFilter(values: Values): TraceFilter {
     ?.split(',')
     .map((kind) => kind.trim())
     .filter((kind) => kind !== '');
-  if (only?.length === 0) throw new WrongFlag(`--only: one or more of ${kinds.join(', ')}; found nothing`);
+  if (only?.length === 0)
+    throw new WrongFlag(`--only: expected one or more of ${kinds.join(', ')}; found nothing`);
   const unknown = only?.filter((kind) => !kinds.includes(kind as TraceKind)) ?? [];
-  if (unknown.length > 0) throw new WrongFlag(`--only: ${unknown.join(', ')} is none of ${kinds.join(', ')}`);
+  if (unknown.length > 0)
+    throw new WrongFlag(`--only: ${unknown.join(', ')} is not one of ${kinds.join(', ')}`);
   if (values.key !== undefined && !values.key.includes('/'))
-    throw new WrongFlag(`--key: a bucket and a key, like default/k1; found ${values.key}`);
+    throw new WrongFlag(`--key: expected a bucket and a key, like default/k1; found ${values.key}`);
   const fromMs = whole(values, 'from-ms', undefined, 0);
   const toMs = whole(values, 'to-ms', undefined, 0);
   if (fromMs !== undefined && toMs !== undefined && toMs <= fromMs)
-    throw new WrongFlag(`--to-ms has to be after --from-ms; found ${fromMs} to ${toMs}`);
+    throw new WrongFlag(`--to-ms must be after --from-ms; found ${fromMs} to ${toMs}`);
   return {
     ...(only !== undefined && { only: only as TraceKind[] }),
     ...(values.key !== undefined && { key: values.key }),
@@ -268,7 +264,7 @@ function whole<Default extends number | undefined>(
   const number = /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
   if (!(number >= least) || (flag === 'jobs' && number > 64))
     throw new WrongFlag(
-      `--${flag}: a whole number from ${least}${flag === 'jobs' ? ' to 64' : ''}; found ${text}`,
+      `--${flag}: expected an integer from ${least}${flag === 'jobs' ? ' to 64' : ''}; found ${text}`,
     );
   return number;
 }

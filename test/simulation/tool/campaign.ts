@@ -1,4 +1,4 @@
-/** Many seeds in several processes, with what they find told as they find it. */
+/** Runs many seeds in several processes, and prints failures as they occur. */
 
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
@@ -10,13 +10,13 @@ import { startJobs } from './jobs.ts';
 import { addReport, noTotals, Progress, progressLine, summary } from './progress.ts';
 import type { SeedReport } from './seed-process.ts';
 
-/** A seed that takes longer than this hangs. */
+/** A seed that takes longer than this is considered hung. */
 const hangMs = 180_000;
-/** Stories of this many failed seeds are told. */
+/** The number of failed seeds whose history is printed. */
 const storiesMax = 3;
 const lookMs = 200;
 
-/** A seed stands for its failure only at its commit. Empty where there is no git. */
+/** Names the current commit, because a seed reproduces a failure only there. Empty without Git. */
 function commitText(): string {
   const { status, stdout } = spawnSync('git', ['rev-parse', '--short', 'HEAD'], {
     cwd: import.meta.dirname,
@@ -25,7 +25,7 @@ function commitText(): string {
   return status === 0 ? `, commit ${stdout.trim()}` : '';
 }
 
-/** The exit code. */
+/** Returns the exit code. */
 export async function runCampaign(campaign: Campaign): Promise<number> {
   const {
     seeds,
@@ -36,7 +36,7 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
     failuresMax,
     minutesMax = Number.POSITIVE_INFINITY,
   } = campaign;
-  // Short enough to be typed.
+  // Keep the seed short enough to type.
   const first = campaign.first ?? randomInt(1, 1_000_000_000);
   const totals = noTotals();
   const failed: number[] = [];
@@ -47,7 +47,7 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
   let isTimeUp = false;
   const progress = new Progress(process.stderr);
   const line = (): string => progressLine(totals, seeds, elapsedMs());
-  const about = profile === undefined ? '' : `, about: ${profile}`;
+  const about = profile === undefined ? '' : `, profile: ${profile}`;
   const aside = `${broken === undefined ? '' : `, broken: ${broken}`}${about}`;
   process.stderr.write(
     `seeds ${first} to ${first + seeds - 1} (--first ${first}), ${jobs} processes${aside}${commitText()}\n`,
@@ -56,7 +56,7 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
   const onReport = (report: SeedReport): boolean => {
     addReport(totals, report);
     if (output === 'hashes') {
-      // In the order of the seeds, so that two outputs can be compared.
+      // Print in seed order, so that two outputs can be compared.
       early.set(report.seed, report);
       for (let one = early.get(nextToPrint); one !== undefined; one = early.get(nextToPrint)) {
         early.delete(nextToPrint++);
@@ -117,12 +117,12 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
   else process.stderr.write(`${ending}\n`);
   if (output === 'text' && failed.length > 0)
     console.log(`${pc.red('failed')}: ${failed.sort((a, b) => a - b).join(' ')}`);
-  if (interrupted) process.stderr.write(`ended by Ctrl-C after ${totals.seeds} of ${seeds} seeds\n`);
+  if (interrupted) process.stderr.write(`interrupted after ${totals.seeds} of ${seeds} seeds\n`);
   else if (failed.length >= failuresMax)
-    process.stderr.write(`ended after ${failed.length} failures: --failures N for more\n`);
+    process.stderr.write(`stopped after ${failed.length} failures; raise --failures to run more\n`);
   else if (isTimeUp)
     process.stderr.write(
-      `ended after ${minutesMax} min and ${totals.seeds} of ${seeds} seeds: --minutes N for more\n`,
+      `stopped after ${minutesMax} min and ${totals.seeds} of ${seeds} seeds; raise --minutes to run more\n`,
     );
   if (failed.length > 0) return 1;
   return interrupted ? 130 : 0;

@@ -1,11 +1,10 @@
 /**
- * `npm run simulate:hashes`: the same seeds on two versions of Node, which must give the same hashes.
+ * `npm run simulate:hashes` checks that the same seeds give the same hashes on two versions of Node.
  *
- *     node test/simulation/tool/compare-hashes.ts [--seeds 100] [--first N] [--node 22]
+ *   node test/simulation/tool/compare-hashes.ts [--seeds 100] [--first N] [--node 22]
  *
- * One process is this Node, the other the newest release of another major version, which npm installs into a temporary
- * directory. Where that cannot be had, two processes of this Node are compared, and that is said. Ends with exit code 1 when
- * hashes differ, 2 when there was nothing to compare.
+ * It installs the other version into a temporary directory with npm. If that fails, it warns and compares two processes of the
+ * current version. The exit code is 1 if the hashes differ, and 2 if there was nothing to compare.
  */
 
 import { randomInt } from 'node:crypto';
@@ -17,13 +16,13 @@ import { runCommand } from '../../../tools/command.ts';
 import { exchangeText, type HashRun } from './hash-comparison.ts';
 
 const installMs = 180_000;
-/** For one seed, on a machine that is busy. */
+/** The time allowed per seed on a busy machine. */
 const seedMs = 5_000;
 const simulate = join(import.meta.dirname, 'main.ts');
 
 process.exitCode = await main();
 
-/** The program of another Node, or why there is none. */
+/** Returns the path of the installed Node binary, or the reason for the failure. */
 async function installNode(major: string, folder: string): Promise<{ path: string } | { problem: string }> {
   const install = ['install', '--no-save', '--no-audit', '--no-fund', '--prefix', folder, `node@${major}`];
   const { exitCode, output } = await runCommand('npm', install, { folder, timeoutMs: installMs });
@@ -31,13 +30,13 @@ async function installNode(major: string, folder: string): Promise<{ path: strin
   const path = join(folder, 'node_modules/.bin/node');
   const version = await runCommand(path, ['--version'], { timeoutMs: 10_000 });
   if (version.exitCode === 0 && version.stdout.startsWith(`v${major}.`)) return { path };
-  return { problem: `npm has installed something that is not Node ${major}: ${version.output.trim()}` };
+  return { problem: `npm did not install Node ${major}: ${version.output.trim()}` };
 }
 
 async function hashesOn(path: string, first: number, seeds: number): Promise<HashRun> {
   const version = await runCommand(path, ['--version'], { timeoutMs: 10_000 });
   const flags = ['--hashes', '--first', String(first), '--seeds', String(seeds), '--jobs', '1'];
-  // However many of them break promises: that is the business of `npm run simulate`.
+  // Don't stop at failing seeds, because only the hashes matter here.
   const run = await runCommand(path, [simulate, ...flags, '--failures', String(seeds)], {
     timeoutMs: 60_000 + seeds * seedMs,
   });
@@ -54,7 +53,7 @@ async function main(): Promise<number> {
   });
   const [seeds, first] = [Number(values.seeds), Number(values.first)];
   if (![seeds, first, Number(values.node)].every((number) => Number.isSafeInteger(number) && number >= 1)) {
-    console.error('--seeds, --first and --node are whole numbers from 1');
+    console.error('--seeds, --first and --node must be positive integers');
     return 2;
   }
   const folder = await mkdtemp(join(tmpdir(), 'kindred-node-'));
@@ -62,7 +61,7 @@ async function main(): Promise<number> {
     const other = await installNode(values.node, folder);
     if ('problem' in other) {
       console.log(`Node ${values.node} could not be installed: ${other.problem}`);
-      console.log('two processes of one version are compared instead');
+      console.log('comparing two processes of the same version instead');
     }
     const paths = [process.execPath, 'path' in other ? other.path : process.execPath];
     const [mine, theirs] = await Promise.all(paths.map((path) => hashesOn(path, first, seeds)));

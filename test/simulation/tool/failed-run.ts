@@ -1,4 +1,4 @@
-/** A failed run, written by hand, for the tests of what is told of one: a value that a wiped disk took with it. */
+/** A handwritten failed run for testing the reports. A wiped disk loses a value. */
 
 import type { ReadAttempt, WriteAttempt } from '../../checkers/history.ts';
 import type { TraceEntry } from '../kernel/trace.ts';
@@ -6,7 +6,7 @@ import { planOf } from '../plan/generate-plan.ts';
 import type { SeedPlan } from '../plan/seed-plan.ts';
 import type { SeedResult } from '../seed-result.ts';
 
-/** The replica id of n2 before its disk was replaced. */
+/** The replica ID of n2 before its disk was replaced. */
 export const replica = 8_123_456_789_012_345;
 const nothing = { clock: [], dots: [] };
 
@@ -124,7 +124,7 @@ export const failedEntries: readonly TraceEntry[] = [
   { atMicros: 2_000_000, kind: 'fault', at: '', text: 'fault 1 begins: wipe' },
   { atMicros: 2_000_001, kind: 'process', at: 'n2', text: 'n2 is killed' },
   { atMicros: 10_500_000, kind: 'fault', at: '', text: 'fault 2 begins: partition' },
-  { atMicros: 11_000_000, kind: 'fault', at: '', text: 'all faults are over' },
+  { atMicros: 11_000_000, kind: 'fault', at: '', text: 'all faults have ended' },
   { atMicros: 12_000_000, kind: 'client', at: 'c1', peer: 'n3', message: 8, direction: 'sent', text: 'Get' },
 ];
 

@@ -1,31 +1,31 @@
-/** What a person needs of a failed run besides its story: the commands that show it again, draw it and make it smaller. */
+/** Formats a failed run, with the commands to rerun, trace, chart and shrink it. */
 
 import type { Violation } from '../../checkers/history.ts';
 import { violationLines } from './story.ts';
 
-/** Of the trace that is advised, around the moment at which the promise was broken. */
+/** The suggested trace window around the violation. */
 const beforeMs = 200;
 const afterMs = 20;
 
-/** A run that failed, and how it was started. */
+/** A failed run and how it was started. */
 export interface FailedRun {
   readonly seed: number;
-  /** The file of the plan, where it did not come from the seed alone. */
+  /** The plan file, if the plan wasn't generated from the seed. */
   readonly planFile?: string | undefined;
   readonly broken?: string | undefined;
-  /** Where the seed was to be about something. */
+  /** The profile override, if any. */
   readonly profile?: string | undefined;
   readonly violations: readonly Violation[];
   readonly crash?: string | undefined;
 }
 
-/** `story`: what was told already. Without one the violations are told here, the first few of them. */
+/** Uses `story` if it is given, and otherwise lists the first few violations. */
 export function failureReport(run: FailedRun, story?: string): string {
   const { violations, crash } = run;
   const lines: string[] = [];
   if (story !== undefined) lines.push(story.trimEnd());
   else {
-    lines.push(`seed ${run.seed} ("again" tells its story)`);
+    lines.push(`seed ${run.seed} (run the "again" command to see its history)`);
     for (const violation of violations.slice(0, 5)) lines.push(...violationLines(violation));
     if (violations.length > 5) lines.push(`... and ${violations.length - 5} more`);
     if (crash !== undefined) lines.push(...crash.split('\n').slice(0, 12));
@@ -34,7 +34,7 @@ export function failureReport(run: FailedRun, story?: string): string {
   return `${lines.join('\n')}\n`;
 }
 
-/** To be copied. */
+/** Returns commands that are ready to paste. */
 export function commands({ seed, planFile, broken, profile, violations }: FailedRun): readonly string[] {
   const about = profile === undefined ? '' : ` --profile ${profile}`;
   const source = planFile === undefined ? `--seed ${seed}${about}` : `--plan ${planFile}`;

@@ -9,15 +9,15 @@ function run(version: string, ...lines: readonly string[]): HashRun {
 
 const first = 7;
 
-test('equal hashes are told with both versions', () => {
+test('reports equal hashes with both versions', () => {
   const result = exchangeText(run('v24.1.0', `7 ${a}`, `8 ${b}`), run('v22.1.0', `7 ${a}`, `8 ${b}`), {
     first,
     seeds: 2,
   });
-  expect(result).toEqual({ text: '2 seeds from 7: the same hashes (v24.1.0, v22.1.0)', exitCode: 0 });
+  expect(result).toEqual({ text: '2 seeds from 7: identical hashes (v24.1.0, v22.1.0)', exitCode: 0 });
 });
 
-test('seeds that differ are named, and no others', () => {
+test('lists only the seeds that differ', () => {
   const { text, exitCode } = exchangeText(
     run('v24.1.0', `7 ${a}`, `8 ${b}`),
     run('v22.1.0', `7 ${a}`, `8 ${c}`),
@@ -30,7 +30,7 @@ test('seeds that differ are named, and no others', () => {
 test.each([
   ['the first', [] as const, [`7 ${a}`] as const, 'v24.1.0'],
   ['the second', [`7 ${a}`] as const, ['Segmentation fault'] as const, 'v22.1.0'],
-])('a process that did not run is no agreement: %s', (_, ones, others, version) => {
+])('fails if a process did not run: %s', (_, ones, others, version) => {
   const { text, exitCode } = exchangeText(run('v24.1.0', ...ones), run('v22.1.0', ...others), {
     first,
     seeds: 1,
@@ -39,7 +39,7 @@ test.each([
   expect(text).toBe(`${version} ran 0 of 1 seeds:\noutput of ${version}`);
 });
 
-test('a seed that killed its process on one of them differs', () => {
+test('a seed that crashes only one process differs', () => {
   const { exitCode } = exchangeText(run('v24.1.0', `7 ${a}`), run('v22.1.0', '7 -'), { first, seeds: 1 });
   expect(exitCode).toBe(1);
 });

@@ -1,16 +1,15 @@
-/** Compares what two processes say of the same seeds. */
+/** Compares the hashes that two processes report for the same seeds. */
 
-/** What one of them said. */
 export interface HashRun {
-  /** Of Node. */
+  /** The Node version. */
   readonly version: string;
-  /** `seed hash`. */
+  /** Lines in the form `seed hash`. */
   readonly lines: readonly string[];
-  /** All that it wrote, to be told where the lines are not there. */
+  /** The full output, which is shown if lines are missing. */
   readonly output: string;
 }
 
-/** For a person, with the exit code: 0 equal, 1 different, 2 nothing to compare. */
+/** Returns a report and an exit code: 0 if equal, 1 if different, and 2 if there is nothing to compare. */
 export function exchangeText(
   one: HashRun,
   other: HashRun,
@@ -28,7 +27,7 @@ export function exchangeText(
   if (different.length === 0) {
     const versions =
       one.version === other.version ? `${one.version} twice` : `${one.version}, ${other.version}`;
-    return { text: `${seeds} seeds from ${first}: the same hashes (${versions})`, exitCode: 0 };
+    return { text: `${seeds} seeds from ${first}: identical hashes (${versions})`, exitCode: 0 };
   }
   const lines = different.map(
     ([seed, hash]) =>

@@ -1,5 +1,3 @@
-/** The same seeds in two processes give the same hashes. */
-
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -16,7 +14,7 @@ async function hashesOf(...flags: readonly string[]): Promise<string> {
   return stdout;
 }
 
-test('three seeds have one hash each, in whatever process and after whatever other seeds', {
+test('hashes do not depend on the process or on earlier seeds', {
   tags: 'slow',
 }, async () => {
   const [together, ...alone] = await Promise.all([

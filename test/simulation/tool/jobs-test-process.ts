@@ -1,4 +1,4 @@
-/** Stands for seed-process.ts in the tests of jobs.ts: seed 5 kills its process, seed 7 hangs it, seed 9 fails. */
+/** A fake seed-process.ts for testing jobs.ts. Seed 5 kills the process, seed 7 hangs, and seed 9 fails. */
 
 import { setImmediate } from 'node:timers/promises';
 import { failedResult } from './failed-run.ts';
@@ -13,7 +13,7 @@ process.on('message', ({ seeds }: SeedOrder) => {
   if (seeds.length === 0) process.exit();
   void (async () => {
     for (const seed of seeds) {
-      // What was said before has to get out.
+      // Flush the earlier reports first.
       await setImmediate();
       if (seed === 5) process.kill(process.pid, 'SIGKILL');
       if (seed === 5 || seed === 7) for (;;);

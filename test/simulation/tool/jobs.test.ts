@@ -1,5 +1,3 @@
-/** Every seed is told once, whatever becomes of its process. */
-
 import { expect, test } from 'vitest';
 import { type JobsOptions, startJobs } from './jobs.ts';
 import type { SeedReport } from './seed-process.ts';
@@ -18,22 +16,22 @@ function options(reports: SeedReport[], more: Partial<JobsOptions> = {}): JobsOp
   };
 }
 
-test('a process that dies is the failure of its seed, and another goes on with the rest', async () => {
+test('a worker that dies fails its seed, and a new worker runs the rest', async () => {
   const reports: SeedReport[] = [];
   await startJobs(options(reports, { seeds: 6, jobs: 1 })).ended;
   expect(reports.map(({ seed }) => seed)).toEqual([1, 2, 3, 4, 5, 6]);
   expect(reports.map(({ crash }) => crash !== undefined)).toEqual([false, false, false, false, true, false]);
-  expect(reports[4]?.crash).toContain('seed 5 ended its process (SIGKILL)');
+  expect(reports[4]?.crash).toContain('seed 5 crashed its process (SIGKILL)');
 });
 
-test('a seed that hangs is ended', async () => {
+test('kills a seed that hangs', async () => {
   const reports: SeedReport[] = [];
   await startJobs(options(reports, { first: 6, seeds: 3, hangMs: 1500 })).ended;
   expect(reports.map(({ seed }) => seed).sort()).toEqual([6, 7, 8]);
-  expect(reports.find(({ seed }) => seed === 7)?.crash).toBe('seed 7 did not end within 1.5 s: it hangs');
+  expect(reports.find(({ seed }) => seed === 7)?.crash).toBe('seed 7 timed out after 1.5 s');
 });
 
-test('after too many failures no more seeds are begun', async () => {
+test('stops starting seeds after too many failures', async () => {
   const reports: SeedReport[] = [];
   const onReport = (report: SeedReport): boolean => {
     reports.push(report);
@@ -44,14 +42,14 @@ test('after too many failures no more seeds are begun', async () => {
   expect(reports.length).toBeLessThanOrEqual(8);
 });
 
-test('a process that cannot begin is an error, not the failure of a seed', async () => {
+test('rejects if a worker cannot start', async () => {
   const reports: SeedReport[] = [];
   const jobs = startJobs(options(reports, { arguments: ['wrong'] }));
   await expect(jobs.ended).rejects.toThrow('no broken version is called "wrong"');
   expect(reports).toEqual([]);
 });
 
-test('a campaign that is ended ends, with what has been told until then', async () => {
+test('a canceled campaign keeps the reports so far', async () => {
   const reports: SeedReport[] = [];
   const onReport = (report: SeedReport): boolean => {
     reports.push(report);

@@ -1,4 +1,4 @@
-/** Runs many seeds in several processes: each gets a few at a time, and one that dies or hangs is the failure of its seed. */
+/** Distributes seeds to worker processes in small batches. A worker that dies or hangs fails its current seed. */
 
 import { type ChildProcess, fork } from 'node:child_process';
 import type { RunCounts } from '../seed-result.ts';
@@ -9,25 +9,25 @@ export interface JobsOptions {
   readonly first: number;
   readonly seeds: number;
   readonly jobs: number;
-  /** The program of a process, and what it is given. */
+  /** The worker's entry point. */
   readonly program: URL;
   readonly arguments: readonly string[];
-  /** A seed that takes longer hangs. */
+  /** A seed that takes longer than this is considered hung. */
   readonly hangMs: number;
   readonly stories: (failures: number) => boolean;
-  /** Told of each seed once, in the order in which they end. `false`: no more are begun. */
+  /** Called once per seed, in order of completion. Return false to stop starting seeds. */
   readonly onReport: (report: SeedReport) => boolean;
 }
 
-/** A campaign under way. */
+/** A running campaign. */
 export interface Jobs {
-  /** Resolves when all processes have ended. Rejects where a process could not even begin. */
+  /** Resolves when all workers have exited. Rejects if a worker fails to start. */
   readonly ended: Promise<void>;
-  /** Ends the processes; seeds under way are lost. */
+  /** Stops the workers and discards the seeds in progress. */
   cancel(): void;
 }
 
-/** Few, so that the processes end at about the same time. */
+/** Small batches let the workers finish at about the same time. */
 const orderMax = 8;
 
 const nothing: RunCounts = {
@@ -47,7 +47,6 @@ const nothing: RunCounts = {
   keysClosed: 0,
 };
 
-/** Starts the processes. */
 export function startJobs(options: JobsOptions): Jobs {
   const { first, seeds, jobs } = options;
   const children = new Set<ChildProcess>();
@@ -74,7 +73,7 @@ export function startJobs(options: JobsOptions): Jobs {
     if (!options.onReport(one)) cancel();
   }
 
-  /** One process from its start to its end; resolves to what it left undone of its last order. */
+  /** Runs one worker until it exits. Returns the unfinished seeds of its last batch. */
   function runProcess(order: SeedOrder): Promise<readonly number[]> {
     return new Promise((resolve, reject) => {
       const child = fork(options.program, [...options.arguments], {
@@ -92,7 +91,7 @@ export function startJobs(options: JobsOptions): Jobs {
       const look = (): void => {
         clearTimeout(watch);
         watch = setTimeout(() => {
-          problem = `did not end within ${options.hangMs / 1000} s: it hangs`;
+          problem = `timed out after ${options.hangMs / 1000} s`;
           child.kill('SIGKILL');
         }, options.hangMs);
       };
@@ -100,7 +99,7 @@ export function startJobs(options: JobsOptions): Jobs {
         stderr = (stderr + text).slice(-4000);
       });
       child.on('message', (one: SeedReport) => {
-        // What was under way when all was ended may still come in.
+        // Reports may still arrive after cancellation.
         if (isOver) return;
         hasReported = true;
         look();
@@ -109,7 +108,7 @@ export function startJobs(options: JobsOptions): Jobs {
         if (waiting.length > 0 || isOver) return;
         const more = takeOrder();
         waiting = [...more.seeds];
-        // Nothing to do: then it ends itself. A parent that disconnects would not hear of the end.
+        // An empty batch makes the worker exit. If the parent disconnected instead, it would miss the exit.
         child.send(more);
       });
       child.once('error', reject);
@@ -119,8 +118,10 @@ export function startJobs(options: JobsOptions): Jobs {
         const [seed, ...rest] = waiting;
         if (seed === undefined || isOver) return resolve([]);
         if (!hasReported && problem === undefined && signal === null)
-          return reject(new Error(stderr.trim() || `the process ended with ${code} before its first seed`));
-        const how = problem ?? `ended its process (${signal ?? `exit code ${code}`}): ${stderr.trim()}`;
+          return reject(
+            new Error(stderr.trim() || `the process exited with code ${code} before its first seed`),
+          );
+        const how = problem ?? `crashed its process (${signal ?? `exit code ${code}`}): ${stderr.trim()}`;
         report({
           seed,
           hash: '-',

@@ -1,7 +1,5 @@
 /**
- * `npm run simulate`: the simulator from the command line. `--help` says how.
- *
- * Ends with exit code 0 when nothing failed, 1 when a promise was broken, 2 when the flags were wrong.
+ * The entry point of `npm run simulate`. The exit code is 0 on success, 1 if a guarantee was violated, and 2 if a flag is invalid.
  */
 
 import { brokenVersionOf } from '../broken/all-broken-versions.ts';

@@ -1,5 +1,3 @@
-/** Rates, and when a line is written. */
-
 import { expect, test } from 'vitest';
 import { failedResult } from './failed-run.ts';
 import { addReport, duration, grouped, noTotals, Progress, progressLine, summary } from './progress.ts';
@@ -17,18 +15,18 @@ addReport(totals, {
   counts: { ...failedResult.counts, operations: 400 },
 });
 
-test('a line says how far it is, how fast, and how long it takes still', () => {
+test('shows the progress, rates and remaining time', () => {
   expect(progressLine(totals, 1000, 4000)).toBe(
     '2/1,000 seeds, 1 failed | 0.5 seeds/s, 250 operations/s, 22,809 events/s | 33 min 16 s left',
   );
-  expect(progressLine(noTotals(), 5, 100)).toContain('no seed has ended yet');
+  expect(progressLine(noTotals(), 5, 100)).toContain('no seed has finished yet');
 });
 
-test('the summary has what 1,000 operations cost', () => {
-  expect(summary(totals, 1000)).toContain('0.50 s of one core for 1,000 operations');
+test('the summary shows the CPU time per 1,000 operations', () => {
+  expect(summary(totals, 1000)).toContain('0.50 s of CPU time per 1,000 operations');
 });
 
-test('numbers and times are easy to read', () => {
+test('formats numbers and durations', () => {
   expect([1, 999, 1000, 1_234_567].map(grouped)).toEqual(['1', '999', '1,000', '1,234,567']);
   expect([850, 12_340, 328_000, 7_500_000].map(duration)).toEqual([
     '850 ms',
@@ -38,7 +36,7 @@ test('numbers and times are easy to read', () => {
   ]);
 });
 
-test('a pipe gets a line every five seconds, a terminal one that is written over', () => {
+test('writes a line to a pipe every five seconds, and overwrites it on a terminal', () => {
   const written: string[] = [];
   const write = (text: string): number => written.push(text);
   const pipe = new Progress({ write });

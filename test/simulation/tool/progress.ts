@@ -1,9 +1,8 @@
-/** How far a campaign is, and how fast: one line that is written over on a terminal, a new one now and then on a pipe. */
+/** Reports a campaign's progress. A terminal gets one line that updates in place, and a pipe gets periodic lines. */
 
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { SeedReport } from './seed-process.ts';
 
-/** What has been run so far. */
 export interface Totals {
   seeds: number;
   failed: number;
@@ -16,7 +15,7 @@ export interface Totals {
   comparisons: number;
   keysRepaired: number;
   collected: number;
-  /** Seeds in which epochs were closed. */
+  /** The number of seeds that compacted vector clocks. */
   closing: number;
   events: number;
   virtualMs: number;
@@ -24,15 +23,13 @@ export interface Totals {
   readonly profiles: Map<PlanProfile, ProfileTotals>;
 }
 
-/** Of the seeds that are about one thing. */
 export interface ProfileTotals {
   seeds: number;
   failed: number;
-  /** Seeds in which a tombstone was collected. */
+  /** The number of seeds that collected a tombstone. */
   collecting: number;
 }
 
-/** Nothing has been run. */
 export function noTotals(): Totals {
   return {
     seeds: 0,
@@ -90,11 +87,11 @@ export function progressLine(totals: Totals, all: number, elapsedMs: number): st
   return [
     `${grouped(totals.seeds)}/${grouped(all)} seeds, ${totals.failed} failed`,
     `${rate(totals.seeds).toFixed(1)} seeds/s, ${grouped(rate(totals.operations))} operations/s, ${grouped(rate(totals.events))} events/s`,
-    leftMs === undefined ? 'no seed has ended yet' : `${duration(leftMs)} left`,
+    leftMs === undefined ? 'no seed has finished yet' : `${duration(leftMs)} left`,
   ].join(' | ');
 }
 
-/** What a campaign did, in a few lines. */
+/** Summarizes a finished campaign. */
 export function summary(totals: Totals, elapsedMs: number): string {
   const seconds = Math.max(elapsedMs, 1) / 1000;
   const per1000 = totals.operations > 0 ? totals.cpuMs / totals.operations : 0;
@@ -104,10 +101,10 @@ export function summary(totals: Totals, elapsedMs: number): string {
       `${grouped(totals.faults)} faults, ${grouped(totals.restarts)} restarts`,
     `${duration(totals.virtualMs)} of virtual time in ${duration(elapsedMs)}: ` +
       `${(totals.seeds / seconds).toFixed(1)} seeds/s, ${grouped(totals.events / seconds)} events/s, ` +
-      `${per1000.toFixed(2)} s of one core for 1,000 operations`,
-    `${grouped(totals.hintsDelivered)} hints handed over, ${grouped(totals.comparisons)} comparisons, ` +
-      `${grouped(totals.keysRepaired)} keys repaired by them, ${grouped(totals.collected)} tombstones collected, ` +
-      `epochs closed in ${grouped(totals.closing)} seeds`,
+      `${per1000.toFixed(2)} s of CPU time per 1,000 operations`,
+    `${grouped(totals.hintsDelivered)} hints replayed, ${grouped(totals.comparisons)} anti-entropy exchanges, ` +
+      `${grouped(totals.keysRepaired)} keys repaired, ${grouped(totals.collected)} tombstones collected, ` +
+      `clocks compacted in ${grouped(totals.closing)} seeds`,
     profilesText(totals.profiles),
   ]
     .filter((line) => line !== '')
@@ -152,11 +149,11 @@ export interface ProgressOutput {
   write(text: string): unknown;
 }
 
-/** Between two lines, on a pipe and on a terminal. */
+/** The update intervals for a pipe and a terminal. */
 const pipeMs = 5000;
 const terminalMs = 200;
 
-/** Writes the line when it is due. Whoever prints anything else calls `clear` before. */
+/** Writes the progress line. Call `clear` before printing anything else. */
 export class Progress {
   readonly #output: ProgressOutput;
   #dueMs = 0;
@@ -166,7 +163,7 @@ export class Progress {
     this.#output = output;
   }
 
-  /** Writes `line()`, unless the last one is fresh. */
+  /** Writes `line()` if an update is due. */
   show(nowMs: number, line: () => string): void {
     if (nowMs < this.#dueMs) return;
     const isTerminal = this.#output.isTTY === true;
@@ -174,7 +171,7 @@ export class Progress {
       this.#output.write(`\r\x1b[K${line().slice(0, (this.#output.columns ?? 80) - 1)}`);
       this.#shown = true;
     } else if (this.#dueMs > 0) {
-      // Not the first time: nothing has happened then.
+      // Skip the first update, when nothing has happened yet.
       this.#output.write(`${line()}\n`);
     }
     this.#dueMs = nowMs + (isTerminal ? terminalMs : pipeMs);

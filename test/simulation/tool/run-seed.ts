@@ -1,15 +1,13 @@
-/** Loads the simulation, with or without a known bug in it, and runs plans. */
-
 import type { Trace } from '../kernel/trace.ts';
 import type { SeedPlan } from '../plan/seed-plan.ts';
 import type { SeedResult } from '../seed-result.ts';
 
-/** Runs one plan to its end. Never rejects. */
+/** Runs one plan to completion. Never rejects. */
 export type RunPlan = (plan: SeedPlan, options?: { readonly trace?: Trace }) => Promise<SeedResult>;
 
 /**
- * The simulation of the store as it is, or of the broken version of that name. A process holds one of them: patches are made
- * while the store is loaded. Throws for a name that is none.
+ * Loads the simulation, optionally with a planted bug. A process can load only one variant, because patches apply at import time.
+ * Throws if the bug's name is unknown.
  */
 export async function loadSimulation(broken: string | undefined): Promise<RunPlan> {
   if (broken === undefined) return (await import('../simulation.ts')).runSeed;

@@ -1,4 +1,4 @@
-/** What one process of a campaign is told, and says. Started by jobs.ts as `seed-process.ts [BROKEN] [PROFILE]`. */
+/** A campaign's worker process, which jobs.ts starts as `seed-process.ts [BROKEN] [PROFILE]`. */
 
 import type { Violation } from '../../checkers/history.ts';
 import { planOf } from '../plan/generate-plan.ts';
@@ -9,33 +9,32 @@ import { loadSimulation } from './run-seed.ts';
 import { failureStory } from './story.ts';
 import { TraceMemory } from './trace-filter.ts';
 
-/** Seeds to run, one after the other. None: the process ends. */
+/** A batch of seeds to run. An empty batch makes the process exit. */
 export interface SeedOrder {
   readonly seeds: readonly number[];
-  /** Whether failing ones are run once more, to tell their story. */
+  /** If true, failing seeds run again with a trace to produce their history. */
   readonly stories: boolean;
 }
 
-/** One run, without its history. */
+/** The result of one run, without its history. */
 export interface SeedReport {
   readonly seed: number;
-  /** What the seed was about; absent where the run did not come so far. */
+  /** Absent if the run crashed before reporting a profile. */
   readonly profile?: PlanProfile | undefined;
   readonly hash: string;
   readonly violations: readonly Violation[];
   readonly crash?: string;
   readonly counts: RunCounts;
   readonly virtualMs: number;
-  /** What the run cost the processor. */
   readonly cpuMs: number;
-  /** Of a failed run, for a person. */
+  /** The human-readable history of a failed run. */
   readonly story?: string;
 }
 
 if (process.send !== undefined) await obey(process.send.bind(process));
 
 async function obey(send: (report: SeedReport) => boolean): Promise<void> {
-  // The parent decides when all is over: on Ctrl-C it wants what was found so far.
+  // The parent handles Ctrl-C, so that it can report the results so far.
   process.on('SIGINT', () => {});
   const [broken = '', profile = ''] = process.argv.slice(2);
   const run = await loadSimulation(broken === '' ? undefined : broken);
@@ -59,6 +58,6 @@ async function obey(send: (report: SeedReport) => boolean): Promise<void> {
     const again = await run(plan, { trace });
     const story = failureStory(plan, again, trace.entries);
     if (again.hash === result.hash) return { ...report, story };
-    return { ...report, story: `${story}\nThe run with a trace has another hash: ${again.hash}\n` };
+    return { ...report, story: `${story}\nThe traced run has a different hash: ${again.hash}\n` };
   }
 }

@@ -1,22 +1,20 @@
-/** The chart of a failed run: what is on it, and that a browser can read it. */
-
 import { expect, test } from 'vitest';
 import { failedEntries, failedPlan, failedResult } from './failed-run.ts';
 import { pairMessages, sequenceChart, windowsOf } from './sequence-chart.ts';
 
 const page = sequenceChart(failedPlan, failedResult, failedEntries);
 
-test('time around the attempts of the violation is shown, and the rest is left out', () => {
+test('shows only the time around the violation', () => {
   expect(windowsOf(failedResult, {})).toEqual([
     { fromMs: 1860, toMs: 1950 },
     { fromMs: 11_960, toMs: 12_045 },
   ]);
-  expect(page).toContain('10,010.0 ms are left out');
+  expect(page).toContain('10,010.0 ms omitted');
   expect(windowsOf(failedResult, { fromMs: 5 })).toEqual([{ fromMs: 5, toMs: 13_000 }]);
   expect(windowsOf({ ...failedResult, violations: [] }, {})).toEqual([{ fromMs: 0, toMs: 13_000 }]);
 });
 
-test('messages are paired by number and way: a call and its answer have one number', () => {
+test('pairs messages by number and direction', () => {
   const arrows = pairMessages(failedEntries);
   expect(arrows.map(({ sent, arrived, lost }) => [sent.at, arrived?.at, lost])).toEqual([
     ['c1', 'n2', false],
@@ -26,7 +24,7 @@ test('messages are paired by number and way: a call and its answer have one numb
   ]);
 });
 
-test('lanes, arrows, crosses, boxes of attempts and the violation are drawn', () => {
+test('draws columns, arrows, lost messages, attempts and the violation', () => {
   for (const worker of ['c1', ...failedPlan.nodes]) expect(page).toContain(`>${worker}</text>`);
   expect(page.match(/<g class="message/g)).toHaveLength(4);
   expect(page.match(/<path class="cross"/g)).toHaveLength(1);
@@ -35,7 +33,7 @@ test('lanes, arrows, crosses, boxes of attempts and the violation are drawn', ()
   expect(page).not.toContain('NaN');
 });
 
-test('calls of one client at the same time stand side by side, and can be pointed at', () => {
+test('draws concurrent calls side by side, large enough to hover over', () => {
   const [key] = failedResult.history.keys;
   const [put, read] = key?.attempts ?? [];
   if (key === undefined || put === undefined || read === undefined) throw new Error('the run has no key');
@@ -47,7 +45,7 @@ test('calls of one client at the same time stand side by side, and can be pointe
   for (const [, , height] of boxes) expect(Number(height)).toBeGreaterThanOrEqual(8);
 });
 
-test('a disk write is a bar from its beginning to its end, and heartbeats can be hidden', () => {
+test('draws disk writes as bars, and lets heartbeats be hidden', () => {
   const write = {
     atMicros: 1_909_000,
     sinceMicros: 1_904_000,
@@ -66,14 +64,14 @@ test('a disk write is a bar from its beginning to its end, and heartbeats can be
   expect(drawn).toContain('data-kind="heartbeat">');
 });
 
-test('a fault is drawn where it lasts into the time shown', () => {
+test('draws only the faults that overlap the visible time', () => {
   const shown = sequenceChart(failedPlan, failedResult, failedEntries, { fromMs: 2100, toMs: 2200 });
   expect(shown).toContain('<rect class="fault on-lane"');
   expect(shown).toContain('fault 1: wipe n2 down 300 ms');
   expect(shown).not.toContain('fault 2');
 });
 
-test('every element is closed, and text cannot become an element', () => {
+test('closes every element and escapes text', () => {
   const svg = page.slice(page.indexOf('<svg'), page.indexOf('</svg>') + 6);
   const open: string[] = [];
   for (const [, slash, name, selfClosed] of svg.matchAll(/<(\/?)([a-zA-Z]+)[^>]*?(\/?)>/g)) {
@@ -86,7 +84,7 @@ test('every element is closed, and text cannot become an element', () => {
   expect(page).not.toContain('k<1>');
 });
 
-test('of very many messages those of clients and the lost ones are kept', () => {
+test('keeps client messages and lost messages when there are too many', () => {
   const many = Array.from({ length: 7000 }, (_, index) => ({
     atMicros: 1_900_000 + index,
     kind: 'frame' as const,
@@ -99,5 +97,5 @@ test('of very many messages those of clients and the lost ones are kept', () => 
   const crowded = sequenceChart(failedPlan, failedResult, [...many, ...failedEntries]);
   expect(crowded.match(/<g class="message/g)).toHaveLength(6000);
   expect(crowded.match(/<path class="cross"/g)).toHaveLength(1);
-  expect(crowded).toContain('1,004 messages are left out');
+  expect(crowded).toContain('1,004 messages omitted');
 });

@@ -1,7 +1,6 @@
 /**
- * Draws a run as a page that a browser shows without anything else: a lane for each client and node, time going down, an
- * arrow for each message, and what was lost ends in a cross. Only the time around the violation is drawn, in one window or
- * several, and the time between them is left out.
+ * Draws a run as a self-contained HTML sequence chart, with a column for each client and node and an arrow for each message. Only
+ * the time windows around the violation are shown.
  */
 
 import type { Attempt, KeyHistory } from '../../checkers/history.ts';
@@ -9,10 +8,10 @@ import type { TraceEntry } from '../kernel/trace.ts';
 import type { FaultPlan, SeedPlan } from '../plan/seed-plan.ts';
 import type { SeedResult } from '../seed-result.ts';
 import { grouped } from './progress.ts';
-import { brokenPromises, faultText, faultTimes, ReplicaNames } from './story.ts';
+import { faultText, faultTimes, ReplicaNames, violationCount } from './story.ts';
 import type { TraceFilter } from './trace-filter.ts';
 
-/** A stretch of time that is drawn. */
+/** A time range to draw. */
 export interface ChartWindow {
   readonly fromMs: number;
   readonly toMs: number;
@@ -22,21 +21,21 @@ const workerWidth = 118;
 const leftMargin = 96;
 const topMargin = 64;
 const gapHeight = 34;
-/** Room for the bars of faults, right of the lanes. */
+/** The width reserved for fault bars on the right. */
 const faultsWidth = 380;
-/** More messages than this make no picture: those about nothing in particular are left out first. */
+/** The most messages to draw. The least relevant ones are dropped first. */
 const arrowsMax = 6000;
 const marginMs = 40;
-/** Windows nearer than this become one. */
+/** Windows closer than this are merged. */
 const joinMs = 100;
-/** Boxes that can be pointed at. */
+/** Keeps boxes large enough to hover over. */
 const boxHeightMin = 8;
-/** Boxes side by side on one lane; more lie over each other. */
+/** The most boxes to place side by side. Further boxes overlap. */
 const columnsMax = 4;
-/** An attempt that never ended is shown for so long. */
+/** The duration shown for an attempt that never returned. */
 const openMs = 500;
 
-/** The whole page. `entries`: the whole trace of the run. */
+/** Returns the HTML page. `entries` is the run's full trace. */
 export function sequenceChart(
   plan: SeedPlan,
   result: SeedResult,
@@ -46,7 +45,7 @@ export function sequenceChart(
   return new Chart(plan, result, entries, windowsOf(result, filter)).page();
 }
 
-/** The windows that are worth drawing: those asked for, or those of the first violation's attempts, or the whole run. */
+/** Returns the requested window, or else those of the first violation's attempts, or else the whole run. */
 export function windowsOf(result: SeedResult, { fromMs, toMs }: TraceFilter): readonly ChartWindow[] {
   if (fromMs !== undefined || toMs !== undefined)
     return [{ fromMs: fromMs ?? 0, toMs: toMs ?? result.virtualMs }];
@@ -131,7 +130,7 @@ class Chart {
       this.#violations(),
     ].join('\n');
     const failed = violations.length > 0 || crash !== undefined;
-    const title = `Seed ${seed}: ${failed ? brokenPromises(violations.length) : 'nothing failed'}`;
+    const title = `Seed ${seed}: ${failed ? violationCount(violations.length) : 'nothing failed'}`;
     const list = violations
       .slice(0, 10)
       .map(
@@ -143,7 +142,7 @@ class Chart {
     const note =
       this.#leftOut === 0
         ? ''
-        : ` ${grouped(this.#leftOut)} messages are left out: choose less time with --from-ms and --to-ms.`;
+        : ` ${grouped(this.#leftOut)} messages omitted: narrow the window with --from-ms and --to-ms.`;
     const names = new ReplicaNames(this.#result.history);
     return names.shorten(`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><title>${escaped(title)}</title>
@@ -167,7 +166,7 @@ ${body}
 </svg>`;
   }
 
-  /** Time on the left, and what is left out between the windows. */
+  /** Draws the time axis and the gaps between windows. */
   #frame(): string {
     const width = leftMargin + this.#workers.length * workerWidth;
     return this.#windows
@@ -184,7 +183,7 @@ ${body}
           const y = this.#y(toMs);
           ticks.push(
             `<rect class="gap" x="0" width="${width}" y="${px(y)}" height="${gapHeight}"/>`,
-            `<text class="gap" x="${leftMargin}" y="${px(y + 21)}">${clock(next.fromMs - toMs)} ms are left out</text>`,
+            `<text class="gap" x="${leftMargin}" y="${px(y + 21)}">${clock(next.fromMs - toMs)} ms omitted</text>`,
           );
         }
         return ticks.join('');
@@ -207,7 +206,7 @@ ${body}
       .join('\n');
   }
 
-  /** Bars beside the lanes and over the lanes of the nodes, for as long as each lasts. */
+  /** Draws a bar for each fault, in the margin and over the affected nodes. */
   #faults(): string {
     const ends: number[] = [];
     const left = leftMargin + this.#workers.length * workerWidth;
@@ -223,7 +222,7 @@ ${body}
       const bottom = Math.max(top + 5, this.#y(Math.min(endMs, last.toMs)));
       let column = ends.findIndex((end) => end < top);
       if (column === -1) column = ends.length;
-      // The text needs its height too.
+      // Reserve room for the label too.
       ends[column] = Math.max(bottom, top + 14);
       const title = `<title>fault ${fault.id}: ${escaped(faultText(fault))}\n${clock(atMs)} to ${clock(endMs)} ms</title>`;
       const [y, height] = [px(top), px(bottom - top)];
@@ -242,10 +241,10 @@ ${body}
     return bars.join('\n');
   }
 
-  /** A box on the client's lane for each attempt, marked where it is part of the proof. */
+  /** Draws a box for each attempt, highlighting those that prove the violation. */
   #attempts(): string {
     const boxes: string[] = [];
-    // The proof last: it lies above the others.
+    // Draw the highlighted attempts last, so that they are on top.
     const attempts = attemptsOf(this.#result.history.keys);
     const columns = columnsOf(attempts);
     const isLast = ({ id }: Attempt): number => (this.#proof.has(id) ? 1 : 0);
@@ -293,11 +292,7 @@ ${body}
     const isProof = attempt !== undefined && this.#proof.has(attempt);
     const state = lost ? ' lost' : arrived === undefined ? ' under-way' : '';
     const end =
-      arrived !== undefined
-        ? `${clock(arrived.atMicros / 1000)} ms`
-        : lost
-          ? 'lost'
-          : 'not arrived in the time shown';
+      arrived !== undefined ? `${clock(arrived.atMicros / 1000)} ms` : lost ? 'lost' : 'still in flight';
     const cross = lost
       ? `<path class="cross" d="M${px(x2 - 4)} ${px(y2 - 4)}l8 8m0 -8l-8 8"/>`
       : arrived === undefined
@@ -310,7 +305,7 @@ ${body}
     );
   }
 
-  /** What happens at one place: lives of processes, disks, streams, logs. */
+  /** Draws process, disk, stream and log events. */
   #marks(): string {
     return this.#entries
       .filter(
@@ -341,7 +336,7 @@ ${body}
       .slice(0, 20)
       .map(({ checker, message, atMs, bucket, key }, index) => {
         const y = px(this.#y(atMs));
-        // One text can be read; the others are in the list above, and in their titles.
+        // Label only the first violation. The rest appear in the list above and in tooltips.
         const text = index === 0 ? `${checker}, ${bucket}/${key}` : '';
         return (
           `<g class="violation"><title>${escaped(message)}</title><line x1="${leftMargin - 6}" x2="${right}" y1="${y}" y2="${y}"/>` +
@@ -368,7 +363,7 @@ ${body}
   }
 }
 
-/** Both ends of each message, by its number and the way it went: a call and its answer have one number. */
+/** Pairs the ends of each message by number and direction, because a call and its response share a number. */
 export function pairMessages(entries: readonly TraceEntry[]): readonly Arrow[] {
   const arrows: Arrow[] = [];
   const underWay = new Map<string, { sent: TraceEntry; index: number }[]>();
@@ -399,7 +394,7 @@ function attemptsOf(keys: readonly KeyHistory[]): readonly Attempt[] {
   return keys.flatMap(({ attempts }) => attempts);
 }
 
-/** What a client does at the same time stands side by side: the column of each attempt, by its id. */
+/** Assigns a column to each attempt ID, so that a client's concurrent attempts appear side by side. */
 function columnsOf(attempts: readonly Attempt[]): ReadonlyMap<number, number> {
   const columns = new Map<number, number>();
   const ends = new Map<string, number[]>();
@@ -437,7 +432,7 @@ function lengthMs(fault: FaultPlan): number {
   return 'downMs' in fault ? fault.downMs : 0;
 }
 
-/** The next of 1, 2, 5, 10, 20, 50 ... */
+/** Rounds up to the series 1, 2, 5, 10, 20, 50 and so on. */
 function niceStep(ms: number): number {
   let power = 0.001;
   for (;;) {
@@ -464,7 +459,7 @@ function escaped(text: string): string {
 }
 
 const toggles = [
-  ['client', 'calls of clients', true],
+  ['client', 'client calls', true],
   ['frame', 'messages between nodes', true],
   ['heartbeat', 'heartbeats', false],
   ['disk', 'disks', true],
@@ -477,7 +472,7 @@ const toggles = [
   )
   .join(' ');
 
-/** Only for the boxes: without it everything is shown. */
+/** Drives the checkboxes. Without JavaScript, everything is shown. */
 const script = `for (const box of document.querySelectorAll('input[data-kind]')) {
   const show = () => document.querySelectorAll('svg g.' + box.dataset.kind + ':not(.proof)')
     .forEach((g) => { g.style.display = box.checked ? '' : 'none'; });

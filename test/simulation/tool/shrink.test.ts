@@ -1,4 +1,4 @@
-/** Shrinking against failures whose causes are known. */
+/** Tests shrinking on failures with known causes. */
 
 import { expect, test } from 'vitest';
 import { checkPlan } from '../plan/check-plan.ts';
@@ -8,7 +8,7 @@ import { shrinkPlan } from './shrink.ts';
 
 const plan = planOf(5);
 
-test('two faults and one client that must meet are all that is left', async () => {
+test('keeps only the two faults and one client that cause the failure', async () => {
   const [first, second] = [plan.faults[2]?.id, plan.faults[9]?.id];
   const { name } = plan.clients[3] as { name: string };
   const tried: SeedPlan[] = [];
@@ -32,17 +32,17 @@ test('two faults and one client that must meet are all that is left', async () =
   expect(tried.length).toBeLessThan(150);
 });
 
-test('what fails always shrinks to one client with one operation, and no fault', async () => {
+test('shrinks a plan that always fails to one operation and no faults', async () => {
   const shrunk = await shrinkPlan(plan, async () => true, { runsMax: 500 });
   expect(shrunk.faults).toEqual([]);
   expect(shrunk.clients.map(({ operations }) => operations)).toEqual([1]);
 });
 
-test('what fails only as a whole stays whole', async () => {
+test('leaves a plan unchanged if every part is needed', async () => {
   expect(await shrinkPlan(plan, async () => false, { runsMax: 500 })).toBe(plan);
 });
 
-test('the search ends when it is told to, with what it has', async () => {
+test('returns the best plan so far when canceled', async () => {
   const runs: number[] = [];
   const onRun = ({ runs: count }: { runs: number }): number => runs.push(count);
   const shrunk = await shrinkPlan(plan, async () => true, { runsMax: 2, onRun });

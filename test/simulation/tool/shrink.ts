@@ -1,36 +1,33 @@
 /**
- * Makes a failing plan smaller by leaving out whatever it fails without: delta debugging (Zeller, Hildebrandt, TSE 2002) over
- * faults and clients, then fewer operations, fewer keys, calm weather. Every part of a world has a stream of chance of its
- * own, so that what is left out does not move what stays.
+ * Shrinks a failing plan. It applies delta debugging (Zeller and Hildebrandt, TSE 2002) to the faults and clients, and then reduces
+ * the operations, keys and background noise. Each component has its own random stream, so removing one doesn't affect the others.
  */
 
 import { checkPlan } from '../plan/check-plan.ts';
 import type { ClientPlan, SeedPlan } from '../plan/seed-plan.ts';
 
 export interface ShrinkOptions {
-  /** Runs at most. */
   readonly runsMax: number;
-  /** Told after each run. */
+  /** Called after each run. */
   readonly onRun?: (progress: ShrinkProgress) => void;
-  /** Asked before each run: true ends the search with what it has. */
+  /** Checked before each run. Returning true ends the search with the best plan so far. */
   readonly isCancelled?: () => boolean;
 }
 
 export interface ShrinkProgress {
   readonly runs: number;
-  /** The smallest plan so far that fails. */
+  /** The smallest failing plan so far. */
   readonly plan: SeedPlan;
-  /** Whether the run just made failed too, and so became the smallest. */
+  /** True if the last run failed too, and so became the smallest plan. */
   readonly smaller: boolean;
 }
 
-/** How much is left of a plan. */
 export function sizeOf(plan: SeedPlan): string {
   const operations = plan.clients.reduce((sum, client) => sum + client.operations, 0);
   return `${plan.faults.length} faults, ${plan.clients.length} clients, ${operations} operations`;
 }
 
-/** A plan that fails still, with no more than `plan` had. `plan` itself must fail: that is not tried again. */
+/** Returns a failing plan that is no larger than `plan`, which is assumed to fail. */
 export function shrinkPlan(
   plan: SeedPlan,
   fails: (plan: SeedPlan) => Promise<boolean>,
@@ -52,7 +49,7 @@ class Shrink {
   }
 
   async run(): Promise<SeedPlan> {
-    // What could not be left out at first may be once others are gone.
+    // Repeat, because one removal can make another possible.
     for (;;) {
       const before = this.#best;
       await this.#reduceList(
@@ -84,7 +81,7 @@ class Shrink {
     return smaller;
   }
 
-  /** Leaves out halves, then quarters, and so on down to single ones. */
+  /** Tries removing halves, then quarters, and so on down to single items. */
   async #reduceList<Item>(
     list: (plan: SeedPlan) => readonly Item[],
     withList: (plan: SeedPlan, items: readonly Item[]) => SeedPlan,
@@ -94,7 +91,7 @@ class Shrink {
     if (least === 0 && size > 0 && (await this.#try(withList(this.#best, [])))) return;
     while (size > 1 && !this.#isOver) {
       size = Math.ceil(size / 2);
-      // From the end: what came late is needed least often.
+      // Start from the end, because late items are least likely to matter.
       for (let end = list(this.#best).length; end > 0 && !this.#isOver; end -= size) {
         const items = list(this.#best);
         const rest = [...items.slice(0, Math.max(0, end - size)), ...items.slice(end)];
@@ -103,7 +100,7 @@ class Shrink {
     }
   }
 
-  /** Clients stop earlier; then they use fewer keys. */
+  /** Reduces each client's operations, and then its keys. */
   async #reduceOperations(): Promise<void> {
     await this.#halveOperations();
     for (const { name } of this.#best.clients) {
@@ -113,7 +110,7 @@ class Shrink {
       });
       const operationsOf = (): number =>
         this.#best.clients.find((client) => client.name === name)?.operations ?? 0;
-      // Towards the least that fails. Where fewer fail and more do not, any that fails will do.
+      // Search for the smallest count that fails. If failures aren't monotonic, any failing count will do.
       let passing = 0;
       while (operationsOf() - passing > Math.max(1, Math.floor(operationsOf() / 16)) && !this.#isOver) {
         const operations = Math.floor((passing + operationsOf()) / 2);
@@ -135,7 +132,7 @@ class Shrink {
     }
   }
 
-  /** All clients at once, for as long as that works: most failures need only the beginning. */
+  /** Repeatedly halves the operations of all clients, because most failures need only the beginning. */
   async #halveOperations(): Promise<void> {
     while (this.#best.clients.some(({ operations }) => operations > 1)) {
       const clients = this.#best.clients.map((client) => ({

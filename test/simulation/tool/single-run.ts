@@ -1,4 +1,4 @@
-/** One plan, looked at closely: its story, trace and chart, and a smaller plan that fails too. */
+/** Runs one plan, and optionally traces, charts, shrinks or saves it. */
 
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -17,12 +17,11 @@ import { shrinkPlan, sizeOf } from './shrink.ts';
 import { entryLine, failureStory, ReplicaNames, resultLines } from './story.ts';
 import { passes, TraceMemory } from './trace-filter.ts';
 
-/** Where failing plans are kept. */
 export const regressionsFolder: string = join(import.meta.dirname, '../regressions');
 
 const shrinkRunsMax = 400;
 
-/** The exit code. Throws for a file that is no plan. */
+/** Returns the exit code. Throws if the plan file is invalid. */
 export async function runSingle(single: Single): Promise<number> {
   const { source, output, broken } = single;
   const plan = source.kind === 'seed' ? planOf(source.seed, single.profile) : await readPlan(source.path);
@@ -47,7 +46,7 @@ export async function runSingle(single: Single): Promise<number> {
   }
   let planFile = source.kind === 'file' ? source.path : undefined;
   if (single.shrinkTo !== undefined && !hasFailed(result))
-    console.log('Nothing failed, so there is nothing to make smaller: no plan was written.');
+    console.log('The plan passed, so there is nothing to shrink. No file was written.');
   if (single.shrinkTo !== undefined && hasFailed(result)) {
     const whole = result;
     shown = await shrink(run, plan, result, isInterrupted);
@@ -58,7 +57,7 @@ export async function runSingle(single: Single): Promise<number> {
     console.log(`\n${pc.bold(`Smaller: ${sizeOf(shown)}, in ${planFile}`)}\n`);
     const [before, after] = [brokenAt(whole), brokenAt(result)];
     if (before !== after)
-      console.log(`It breaks its promise at ${after}; the whole plan did at ${before}.\n`);
+      console.log(`The shrunk plan fails at ${after}; the original failed at ${before}.\n`);
     console.log(
       failureReport(
         { ...result, planFile, broken, profile: single.profile },
@@ -71,16 +70,16 @@ export async function runSingle(single: Single): Promise<number> {
     process.stderr.write(`chart: ${single.chart}\n`);
   }
   if (isInterrupted()) {
-    if (single.keep !== undefined) process.stderr.write(`${single.keep.name} is not kept: Ctrl-C\n`);
+    if (single.keep !== undefined) process.stderr.write(`${single.keep.name} was not saved: interrupted\n`);
     return 130;
   }
   if (single.keep !== undefined) {
     const { name, bug } = single.keep;
     if (!hasFailed(result))
-      throw new Error(`${name} is not kept: the plan does not fail (--keep is for failing plans)`);
+      throw new Error(`${name} was not saved: the plan passes (--keep is for failing plans)`);
     const kept = { name, bug, foundBy: plan.seed, fixedIn: '', plan: shown };
     const path = await saveRegression(regressionsFolder, kept);
-    console.log(`kept: ${path}; say in "fixedIn" where it was put right`);
+    console.log(`saved ${path}; set its "fixedIn" field once the bug is fixed`);
   }
   return hasFailed(result) ? 1 : 0;
 }
@@ -112,7 +111,7 @@ async function tell(
 async function readPlan(path: string): Promise<SeedPlan> {
   try {
     const value: unknown = JSON.parse(await readFile(fromHere(path), 'utf8'));
-    // A regression holds its plan.
+    // A regression file wraps its plan.
     return parsePlan(typeof value === 'object' && value !== null && 'plan' in value ? value.plan : value);
   } catch (error) {
     throw new Error(`--plan ${path}: ${problemText(error)}`, { cause: error });
@@ -120,40 +119,40 @@ async function readPlan(path: string): Promise<SeedPlan> {
 }
 
 function problemText(error: unknown): string {
-  if (error instanceof PlanError) return `is no plan\n${error.problems.map((one) => `  ${one}`).join('\n')}`;
+  if (error instanceof PlanError)
+    return `invalid plan\n${error.problems.map((one) => `  ${one}`).join('\n')}`;
   const { code, message } = error as NodeJS.ErrnoException;
-  if (code === 'ENOENT') return 'there is no such file';
-  return code === 'EISDIR' ? 'is a folder, and no file' : message;
+  if (code === 'ENOENT') return 'no such file';
+  return code === 'EISDIR' ? 'is a directory' : message;
 }
 
-/** npm runs its scripts where package.json is, and says where it was called. */
+/** Resolves a path against the directory in which npm was invoked. */
 function fromHere(path: string): string {
   return resolve(process.env['INIT_CWD'] ?? process.cwd(), path);
 }
 
-/** A filter that nothing can pass was meant otherwise. */
+/** Rejects a filter that can't match anything. */
 function checkFilter({ nodes, clients }: SeedPlan, { filter: { node, key } }: Single): void {
   const names = [...nodes, ...clients.map(({ name }) => name), 'final'];
   if (node !== undefined && !names.includes(node))
-    throw new Error(`--node ${node}: there are ${names.join(', ')}`);
+    throw new Error(`--node ${node}: expected one of ${names.join(', ')}`);
   const keys = new Set(clients.flatMap((client) => client.keys.map((one) => `${one.bucket}/${one.key}`)));
   if (key !== undefined && !keys.has(key))
-    throw new Error(`--key ${key}: there are ${[...keys].sort().join(', ')}`);
+    throw new Error(`--key ${key}: expected one of ${[...keys].sort().join(', ')}`);
 }
 
-/** What is to be written later, where it can be: a long search is not to be lost. */
+/** Checks the output paths up front, so that the result of a long search isn't lost. */
 async function checkFiles({ chart, shrinkTo, keep }: Single): Promise<void> {
   for (const [flag, path] of [['--chart', chart] as const, ['--out', shrinkTo] as const]) {
     if (path === undefined) continue;
     const full = fromHere(path);
-    if (await isFolder(full)) throw new Error(`${flag} ${path}: is a folder; name a file`);
+    if (await isFolder(full)) throw new Error(`${flag} ${path}: is a directory`);
     if (!(await isFolder(dirname(full))))
-      throw new Error(`${flag} ${path}: there is no folder ${dirname(full)}`);
+      throw new Error(`${flag} ${path}: no such directory ${dirname(full)}`);
   }
   if (keep === undefined) return;
   const kept = await stat(join(regressionsFolder, `${keep.name}.json`)).catch(() => undefined);
-  if (kept !== undefined)
-    throw new Error(`--keep ${keep.name}: there is a regression of that name; choose another`);
+  if (kept !== undefined) throw new Error(`--keep ${keep.name}: a regression with that name already exists`);
 }
 
 async function isFolder(path: string): Promise<boolean> {
@@ -162,24 +161,24 @@ async function isFolder(path: string): Promise<boolean> {
 }
 
 function brokenAt({ violations: [first] }: SeedResult): string {
-  return first === undefined || first.key === '' ? 'no one key' : `${first.bucket}/${first.key}`;
+  return first === undefined || first.key === '' ? 'no specific key' : `${first.bucket}/${first.key}`;
 }
 
-/** Ctrl-C ends a search with what it has, and anything else at once. */
+/** Handles Ctrl-C, which ends a search with its best plan so far and otherwise exits immediately. */
 function onInterrupt(isSearch: boolean): () => boolean {
   let interrupted = false;
   process.once('SIGINT', () => {
     if (!isSearch) {
-      process.stderr.write('\nended by Ctrl-C\n');
+      process.stderr.write('\ninterrupted\n');
       process.exit(130);
     }
     interrupted = true;
-    process.stderr.write('\nCtrl-C: the search ends with the smallest plan so far\n');
+    process.stderr.write('\nCtrl-C: stopping with the smallest plan so far\n');
   });
   return () => interrupted;
 }
 
-/** Fails in the same way: by the same checker, or by an exception with the same words. */
+/** Returns true if both results failed the same checker or crashed with the same message. */
 function failsAlike(result: SeedResult, original: SeedResult): boolean {
   const checkers = new Set(original.violations.map(({ checker }) => checker));
   if (checkers.size > 0) return result.violations.some(({ checker }) => checkers.has(checker));
@@ -187,7 +186,7 @@ function failsAlike(result: SeedResult, original: SeedResult): boolean {
 }
 
 function firstLine(text: string): string {
-  // Numbers in it differ from run to run of different plans.
+  // Ignore numbers, which differ between plans.
   return (text.split('\n', 1)[0] ?? '').replace(/\d+/g, 'N');
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tells what happened, for a person: the trace line by line, and of a failed run the short story: its faults and the attempts
- * at the key in the order of time, and then the promise that was broken.
+ * Formats trace lines and the *story* of a failed run: its faults and the attempts on the affected key in time order, followed by
+ * the violation.
  */
 
 import { status } from '@grpc/grpc-js';
@@ -11,13 +11,13 @@ import type { SeedResult } from '../seed-result.ts';
 import { duration, grouped } from './progress.ts';
 import { sizeOf } from './shrink.ts';
 
-/** Lines of one key's story, at most: what lies far from the violation is left out. */
+/** The most lines in one key's story. Lines far from the violation are omitted. */
 const linesMax = 60;
 const width = 110;
-/** Of the key whose story is told. */
+/** The most violations to print for that key. */
 const violationsMax = 4;
 
-/** `    1,234.567  n2     frame    #12 to n3: ...`; `focus`: the key that is asked for, where the line concerns several. */
+/** Formats one trace line. If the entry involves several keys, `focus` selects the one to show. */
 export function entryLine(entry: TraceEntry, focus?: string, names?: ReplicaNames): string {
   const { atMicros, kind, at, peer, message, direction, attempt, key, text } = entry;
   const arrow = direction === undefined ? '' : { sent: '->', arrived: '<-', lost: '-x' }[direction];
@@ -29,20 +29,20 @@ export function entryLine(entry: TraceEntry, focus?: string, names?: ReplicaName
   return `${time(atMicros / 1000)}  ${at.padEnd(4)} ${kind.padEnd(7)} ${`${other}${number}`.padEnd(14)} ${before}${names?.shorten(text) ?? text}`;
 }
 
-/** What is there to tell of a run, whatever came of it. */
+/** Summarizes a run, whether it passed or failed. */
 export function resultLines(plan: SeedPlan, result: SeedResult): readonly string[] {
   const { counts, hash, virtualMs, seed } = result;
   return [
     `seed ${seed}: hash ${hash}${plan.profile === undefined ? '' : `, ${plan.profile}`}, ${plan.nodes.length} nodes, ${sizeOf(plan)}`,
     `  ${grouped(counts.operations)} operations: writes ${grouped(counts.acknowledged)} acknowledged, ` +
       `${grouped(counts.unknown)} unknown, ${grouped(counts.notApplied)} not applied; ` +
-      `reads ${grouped(counts.reads)} answered, ${grouped(counts.failedReads)} failed`,
+      `reads ${grouped(counts.reads)} succeeded, ${grouped(counts.failedReads)} failed`,
     `  ${grouped(counts.faults)} faults and ${grouped(counts.restarts)} restarts in ${duration(virtualMs)} of virtual time, ` +
       `${grouped(counts.events)} events`,
   ];
 }
 
-/** The short story of a failed run. `entries`: its whole trace. */
+/** Formats the story of a failed run. `entries` is its full trace. */
 export function failureStory(plan: SeedPlan, result: SeedResult, entries: readonly TraceEntry[]): string {
   const lines = [...resultLines(plan, result), ...weatherLines(plan)];
   const times = faultTimes(plan, entries);
@@ -67,28 +67,27 @@ export function failureStory(plan: SeedPlan, result: SeedResult, entries: readon
   return `${lines.join('\n')}\n`;
 }
 
-/** What else was broken, by checker. */
+/** Counts all violations by checker. */
 function tally(violations: readonly Violation[], told: number): readonly string[] {
   if (violations.length === told) return [];
   const counts = new Map<string, number>();
   for (const { checker } of violations) counts.set(checker, (counts.get(checker) ?? 0) + 1);
   const list = [...counts].map(([checker, count]) => `${checker} ${grouped(count)}`).join(', ');
-  return wrapped(`In all ${brokenPromises(violations.length)}: ${list}`, '');
+  return wrapped(`Total of ${violationCount(violations.length)}: ${list}`, '');
 }
 
-/** `1 broken promise`, `8 broken promises` */
-export function brokenPromises(count: number): string {
-  return `${grouped(count)} broken promise${count === 1 ? '' : 's'}`;
+export function violationCount(count: number): string {
+  return `${grouped(count)} violation${count === 1 ? '' : 's'}`;
 }
 
-/** What is usual in the world of the plan. */
+/** Describes the plan's background noise. */
 function weatherLines({ network, disk, clocks }: SeedPlan): readonly string[] {
   const ms = (micros: number): string => `${Number((micros / 1000).toFixed(1))} ms`;
   const off = clocks.map(({ wallOffsetMicros }) => wallOffsetMicros);
   const parts = [
     `links ${ms(network.latencyMin)} to ${ms(network.latencyMax)}`,
     network.lossPercent > 0
-      ? `${network.lossPercent}% lost and sent again after ${ms(network.retransmitMicros)}`
+      ? `${network.lossPercent}% lost and retransmitted after ${ms(network.retransmitMicros)}`
       : '',
     network.spikePercent > 0 ? `${network.spikePercent}% late by up to ${ms(network.spikeMicros)}` : '',
     disk.stallPercent > 0 ? `${disk.stallPercent}% of disk operations stall for ${ms(disk.stallMicros)}` : '',
@@ -96,21 +95,24 @@ function weatherLines({ network, disk, clocks }: SeedPlan): readonly string[] {
       ? `clocks off by ${ms(Math.min(...off))} to ${ms(Math.max(...off))}`
       : '',
   ];
-  return [`  weather: ${parts.filter((part) => part !== '').join('; ')}`];
+  return [`  noise: ${parts.filter((part) => part !== '').join('; ')}`];
 }
 
-/** `nothing-acknowledged-lost, default/k3, at 12,345.678 ms` and what it says. */
+/** Formats a violation's heading and message. */
 export function violationLines(violation: Violation, names?: ReplicaNames): readonly string[] {
   const { checker, bucket, key, atMs, message } = violation;
   const where = bucket === '' && key === '' ? '' : `, ${bucket}/${key}`;
   const text = names === undefined ? message : names.shorten(message);
   return [
-    `BROKEN PROMISE: ${checker}${where}, at ${time(atMs).trim()} ms`,
+    `VIOLATION: ${checker}${where}, at ${time(atMs).trim()} ms`,
     ...text.split('\n').flatMap((line) => wrapped(line, '  ')),
   ];
 }
 
-/** When each fault began, in milliseconds. The plan counts from the first call of the clients, the trace from the beginning. */
+/**
+ * Returns each fault's start time in milliseconds. Plan times are relative to the first client call, and trace times to the start
+ * of the run.
+ */
 export function faultTimes(plan: SeedPlan, entries: readonly TraceEntry[]): ReadonlyMap<number, number> {
   const times = new Map<number, number>();
   let offsetMs = 0;
@@ -121,7 +123,7 @@ export function faultTimes(plan: SeedPlan, entries: readonly TraceEntry[]): Read
     times.set(id, atMicros / 1000);
     offsetMs = atMicros / 1000 - fault.atMs;
   }
-  // A run without a trace: as near as the plan tells.
+  // Without a trace, estimate the times from the plan.
   if (times.size === 0) for (const fault of plan.faults) times.set(fault.id, fault.atMs + offsetMs);
   return times;
 }
@@ -165,7 +167,7 @@ function timeline({ plan, times, entries, key, violations, names }: Told): reado
   for (const { kind, atMicros, text } of entries) {
     if (kind === 'fault' && !/^fault \d+ (begins|ends)/.test(text))
       lines.push({ atMs: atMicros / 1000, text: `       ${text}`, matters: true });
-    // Everybody starts once.
+    // Skip the initial start of each node.
     if (kind === 'process' && atMicros > 0 && times.size > 0)
       lines.push({ atMs: atMicros / 1000, text: `       ${text}`, matters: false });
   }
@@ -189,16 +191,16 @@ function timeline({ plan, times, entries, key, violations, names }: Told): reado
   const before = after === -1 ? lines : lines.slice(0, after);
   const head =
     key === undefined
-      ? 'what failed when'
-      : `${key.bucket}/${key.key} on ${key.homes.join(', ')} (> marks what the violation is about)`;
-  const separator = broken === undefined ? [] : [`${time(broken.atMs)}  --- here the promise is broken ---`];
+      ? 'timeline of faults'
+      : `${key.bucket}/${key.key} on ${key.homes.join(', ')} (> marks the evidence)`;
+  const separator = broken === undefined ? [] : [`${time(broken.atMs)}  --- violation ---`];
   const rest = lines.length - before.length;
   if (rest > 0) separator.push(`             ... ${rest} more`);
   const told = [head, ...shortened(before), ...separator];
   return [...told, ...legend(names.knownIn(told.join('\n'))), ''];
 }
 
-/** Keeps what matters and what is near it. */
+/** Keeps the relevant lines and their neighbors. */
 function shortened(lines: readonly Line[]): readonly string[] {
   let keep = new Set(lines.keys());
   for (
@@ -232,7 +234,7 @@ function shortened(lines: readonly Line[]): readonly string[] {
 function attemptLine(attempt: Attempt, names: ReplicaNames): string {
   const { id, client, node, invokedMs, returnedMs } = attempt;
   const took =
-    returnedMs === Number.POSITIVE_INFINITY ? 'never ends' : `${(returnedMs - invokedMs).toFixed(1)} ms`;
+    returnedMs === Number.POSITIVE_INFINITY ? 'no reply' : `${(returnedMs - invokedMs).toFixed(1)} ms`;
   const did = attempt.kind === 'write' ? writeText(attempt) : readText(attempt);
   const line = `${String(id).padStart(4)} ${client.padEnd(3)} ${node.padEnd(3)} ${took.padStart(10)}  ${did}`;
   return `${line}: ${names.shorten(outcomeText(attempt))}`;
@@ -263,22 +265,21 @@ function outcomeText(attempt: Attempt): string {
   if (attempt.kind === 'read') {
     const { outcome } = attempt;
     if (outcome.kind === 'failed') return `failed, ${codeName(outcome.code)} ${outcome.message}`;
-    if (outcome.versions.length === 0) return 'nothing there';
+    if (outcome.versions.length === 0) return 'not found';
     return outcome.versions.map(({ value, dot }) => `${value ?? 'deletion'} (${dot})`).join(', ');
   }
   const { outcome } = attempt;
   if (outcome.kind !== 'done') return `${outcome.kind}, ${codeName(outcome.code)} ${outcome.message}`;
   const by = outcome.coordinator === attempt.node ? '' : ` by ${outcome.coordinator}`;
   const hinted = outcome.hinted > 0 ? `, hinted ${outcome.hinted}` : '';
-  return `${outcome.replayed ? 'replayed' : 'done'}${by}, acked ${outcome.acked}, synced ${outcome.synced}${hinted} (${outcome.dot ?? 'no dot told'})`;
+  return `${outcome.replayed ? 'replayed' : 'done'}${by}, acked ${outcome.acked}, synced ${outcome.synced}${hinted} (${outcome.dot ?? 'no dot'})`;
 }
 
-/** `DEADLINE_EXCEEDED` */
 function codeName(code: number): string {
   return status[code] ?? String(code);
 }
 
-/** The versions that an attempt made or saw. */
+/** Returns the dots that an attempt created or read. */
 function dotsOf({ outcome }: Attempt): readonly string[] {
   if (outcome.kind !== 'done') return [];
   if ('versions' in outcome) return outcome.versions.map(({ dot }) => dot);
@@ -288,10 +289,10 @@ function dotsOf({ outcome }: Attempt): readonly string[] {
 function legend(known: ReplicaNames['known']): readonly string[] {
   if (known.length === 0) return [];
   const list = known.map(([replica, name]) => `${name} = ${replica}`).join(', ');
-  return wrapped(`Replica ids in dots: ${list}`, '             ');
+  return wrapped(`Replica IDs in dots: ${list}`, '             ');
 }
 
-/** Replicas have ids of sixteen digits. A person knows them by their nodes: `n2`, and `n2'` after its disk was replaced. */
+/** Replaces 16-digit replica IDs with node names: `n2`, and `n2'` after a disk replacement. */
 export class ReplicaNames {
   readonly #names = new Map<string, string>();
 
@@ -313,7 +314,7 @@ export class ReplicaNames {
     return [...this.#names];
   }
 
-  /** Those whose dots stand in a text that was shortened. */
+  /** Returns the replicas whose dots appear in a shortened text. */
   knownIn(text: string): ReplicaNames['known'] {
     const used = new Set(Array.from(text.matchAll(/[(\s](n\d+'*)\/\d+\/\d+/g), (match) => match[1]));
     return this.known.filter(([, name]) => used.has(name));
@@ -338,7 +339,7 @@ function wrapped(text: string, indent: string): readonly string[] {
   return lines;
 }
 
-/** `   12,345.678`, for columns. */
+/** Formats a time such as `12,345.678`, padded for columns. */
 function time(ms: number): string {
   const [whole = '0', fraction = '000'] = ms.toFixed(3).split('.');
   return `${grouped(Number(whole))}.${fraction}`.padStart(11);

@@ -1,5 +1,3 @@
-/** What each filter lets through. */
-
 import { expect, test } from 'vitest';
 import type { TraceEntry } from '../kernel/trace.ts';
 import { passes, type TraceFilter } from './trace-filter.ts';

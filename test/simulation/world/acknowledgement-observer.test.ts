@@ -1,5 +1,3 @@
-/** Claims that are true, claims that are not, and what lost memory excuses. */
-
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
@@ -14,7 +12,7 @@ import { DiskState } from './disk-state.ts';
 const replicas = ['n1', 'n2', 'n3'];
 const recordKey = recordKeyOf('b', Buffer.from('k'));
 const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
-/** What is written has the dot a2, and begins at 10. */
+/** The write has the dot a2 and starts at 10 ms. */
 const nowMs = 100;
 
 class Disks {
@@ -37,7 +35,7 @@ class Disks {
     nowMs: () => nowMs,
   });
 
-  /** The node holds what has seen the writes of replica a up to `counter`. */
+  /** Stores a record on the node that covers replica a's writes up to `counter`. */
   holds(node: string, counter: number, { synced = true, key = engineKey } = {}): this {
     const dot = { replica: replicaId(1), epoch: 1, counter };
     const version = {
@@ -69,14 +67,16 @@ class Disks {
     return this;
   }
 
-  /** Messages about the write, told at once; with `heal` also those at the end of the faults. */
+  /** Returns the violations at the time of the response, and with `heal` also those when the faults end. */
   told(claim: Parameters<typeof done>[2], heal = false): readonly string[] {
     this.#write(claim);
     if (heal) this.#observer.faultsOver();
     return this.#messages;
   }
 
-  /** Messages when `owners` take over after the write, which two homes have acknowledged. Both sets decided since `togetherMs`. */
+  /**
+   * Returns the violations when `owners` take over a write that two replicas acknowledged. The joint phase began at `togetherMs`.
+   */
   replacedBy(owners: readonly string[], togetherMs = 95): readonly string[] {
     this.#write({ acked: 2, synced: 2 });
     this.#observer.ownersReplaced(togetherMs, () => owners);
@@ -94,26 +94,26 @@ class Disks {
   }
 }
 
-test('true claims', () => {
+test('accepts accurate acknowledgments', () => {
   expect(new Disks().holds('n1', 2).holds('n3', 2).told({ acked: 2, synced: 2 }, true)).toEqual([]);
   expect(
     new Disks().holds('n1', 2).holds('n3', 2, { synced: false }).told({ acked: 2, synced: 1 }, true),
   ).toEqual([]);
 });
 
-test('what superseded the version holds it', () => {
+test('a superseding version counts as a copy', () => {
   expect(new Disks().holds('n1', 3).holds('n3', 5).told({ acked: 2, synced: 2 }, true)).toEqual([]);
 });
 
-test('a home that does not hold what it acknowledged', () => {
+test('reports a replica that lacks a write that it acknowledged', () => {
   const disks = new Disks().holds('n1', 2).holds('n2', 1);
   expect(disks.told({ acked: 2, synced: 1 })).toEqual([
-    'acknowledgement-claims: put 1 of "v" by writer through n1 (QUORUM, 10 ms - 90 ms) was answered as 1/1/2: ' +
-      '2 acknowledged, and only n1 of its homes hold it',
+    'acknowledgement-claims: put 1 of "v" by writer through n1 (QUORUM, 10 ms - 90 ms) was acknowledged as 1/1/2: ' +
+      '2 acknowledged, but only n1 of its replicas hold it',
   ]);
 });
 
-test('where two sets of owners decide, each has what was acknowledged', () => {
+test('in the joint phase, each replica set must hold the write', () => {
   const claim = { acked: 2, synced: 2, mapNumber: 7 };
   expect(new Disks().holds('n1', 2).holds('n2', 2).holds('n4', 2).told(claim)).toEqual([]);
   expect(
@@ -123,27 +123,27 @@ test('where two sets of owners decide, each has what was acknowledged', () => {
       .told({ ...claim, mapNumber: 6 }),
   ).toEqual([]);
   expect(new Disks().holds('n1', 2).holds('n2', 2).told(claim)).toEqual([
-    expect.stringMatching(/: 2 of n2, n3, n4 had fsynced, and only n2 of its homes would keep it$/),
+    expect.stringMatching(/: 2 of n2, n3, n4 had fsynced, but only n2 of its replicas would keep it$/),
   ]);
 });
 
-test('no home counts that is none', () => {
+test('does not count nodes that are not replicas', () => {
   expect(new Disks().holds('n1', 2).holds('n4', 2).told({ acked: 2, synced: 1 })).toHaveLength(1);
 });
 
-test('a claimed fsync that did not happen, also over an older version that was fsynced', () => {
+test('reports a false fsync claim, even over an older fsynced version', () => {
   const disks = new Disks().holds('n1', 2).holds('n2', 1).holds('n2', 2, { synced: false });
   expect(disks.told({ acked: 2, synced: 2 })).toEqual([
-    expect.stringMatching(/2 had fsynced, and only n1 of its homes would keep it$/),
+    expect.stringMatching(/2 had fsynced, but only n1 of its replicas would keep it$/),
   ]);
 });
 
-test('a later batch that is not fsynced takes nothing from an earlier one that is', () => {
+test('a later unsynced batch does not undo an fsynced one', () => {
   const disks = new Disks().holds('n1', 2).holds('n2', 2).holds('n2', 3, { synced: false });
   expect(disks.told({ acked: 2, synced: 2 })).toEqual([]);
 });
 
-test('lost memory excuses one copy a home, from the beginning of the call', () => {
+test('data loss after the call starts excuses one copy per replica', () => {
   const claim = { acked: 2, synced: 2 };
   expect(new Disks().holds('n1', 2).loses('n2', 20, 'everything').told(claim, true)).toEqual([]);
   expect(new Disks().holds('n1', 2).loses('n2', 5, 'everything').told(claim)).toHaveLength(2);
@@ -152,7 +152,7 @@ test('lost memory excuses one copy a home, from the beginning of the call', () =
   expect(twice.told(claim)).toHaveLength(2);
 });
 
-test('a loss of power excuses nothing that was fsynced', () => {
+test('a power failure does not excuse fsynced data', () => {
   const claim = { acked: 2, synced: 2 };
   expect(new Disks().holds('n1', 2).loses('n2', 20, 'unsynced').told(claim)).toEqual([
     expect.stringContaining('2 had fsynced'),
@@ -161,44 +161,44 @@ test('a loss of power excuses nothing that was fsynced', () => {
   expect(new Disks().holds('n1', 2).loses('n2', 20, 'unsynced').told(buffered, true)).toEqual([]);
 });
 
-test('hints are fsynced, one for each home, or delivered', () => {
+test('each replica needs an fsynced or delivered hint', () => {
   const claim = { acked: 0, synced: 0, hinted: 3, coordinator: 'n4' };
   const two = (): Disks => new Disks().hints('n4', 'n1').hints('n4', 'n2');
   expect(two().hints('n4', 'n3').told(claim)).toEqual([]);
   expect(two().holds('n3', 2).told(claim)).toEqual([]);
-  const message = expect.stringMatching(/3 hints were kept, and only n1, n2 of its homes have one$/);
+  const message = expect.stringMatching(/3 hints were kept, but only n1, n2 of its replicas have one$/);
   expect(two().told(claim)).toEqual([message]);
   expect(two().hints('n4', 'n3', { synced: false }).told(claim)).toEqual([message]);
   expect(two().loses('n4', 20, 'everything').told(claim)).toEqual([]);
   expect(two().loses('n4', 20, 'unsynced').told(claim)).toEqual([message]);
 });
 
-test('at heal a copy is gone that nothing explains', () => {
+test('reports a copy that is missing without cause when the faults end', () => {
   const disks = new Disks().holds('n1', 2).holds('n2', 2);
   expect(disks.told({ acked: 2, synced: 2 })).toEqual([]);
   disks.puts('n2', Uint8Array.of(1, 2, 3));
   expect(disks.told({ acked: 1, synced: 1 }, true)).toEqual([]);
-  const message = expect.stringMatching(/copies-at-heal.* 2 must be left, and only n1 of its homes hold it/);
+  const message = expect.stringMatching(
+    /copies-at-heal.* 2 must be left, but only n1 of its replicas hold it/,
+  );
   expect(disks.holds('n2', 1).told({ acked: 1, synced: 1 }, true)).toEqual([message]);
 });
 
-test('the next owners of a key hold what was acknowledged before they counted', () => {
+test('new replicas must hold the writes acknowledged before the joint phase', () => {
   const disks = (): Disks => new Disks().holds('n1', 2).holds('n2', 2);
   const owners = ['n1', 'n2', 'n4'];
   expect(disks().holds('n4', 2).replacedBy(owners)).toEqual([]);
   expect(disks().replacedBy(owners)).toEqual([
-    expect.stringMatching(
-      /^next-owners-filled: put 1 .*: n4 decides about the key from now on, and lacks it$/,
-    ),
+    expect.stringMatching(/^next-owners-filled: put 1 .*: n4 became a replica of the key, but lacks it$/),
   ]);
-  // The same nodes decide; the write needed both sets; the new owner has just lost its disk; nobody may have the write any more.
+  // Exempt cases: unchanged replicas, a write in the joint phase, a new replica that lost its disk, and no guaranteed copy.
   expect(disks().replacedBy([])).toEqual([]);
   expect(disks().replacedBy(owners, 80)).toEqual([]);
   expect(disks().loses('n4', 96, 'everything').replacedBy(owners)).toEqual([]);
   expect(disks().loses('n1', 92, 'everything').loses('n2', 92, 'everything').replacedBy(owners)).toEqual([]);
 });
 
-test('a touch that found nothing claims nothing', () => {
+test('ignores a touch that found no value', () => {
   const outcome = done(undefined, seen(''), { acked: 3, synced: 3 });
   const observer = new AcknowledgementObserver({
     disks: new Map(),

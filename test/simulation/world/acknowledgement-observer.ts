@@ -1,20 +1,18 @@
 /**
- * Compares what an acknowledgement claims with the disks, at the moment a client hears of it: "acked 2, synced 2" must be
- * true then, whatever becomes of the nodes later. Only somebody who sees every disk can tell; a history cannot.
+ * Compares each acknowledgment with the disks at the moment that the client receives it. A client history alone can't check this.
  *
- * `acknowledgement-claims`: at least `acked` homes hold the version in what a restart of their processes would find, at least
- * `synced` in what a loss of power would leave, and at least `hinted` homes have a hint that is fsynced (or hold the version
- * fsynced themselves, because the hint was delivered). A record holds a version whose dot its clock covers: what superseded
- * it has seen it. Each set of nodes that decides about the key holds it as often as the level asks.
+ * `acknowledgement-claims`: at least `acked` replicas would keep the version through a process restart, and at least `synced`
+ * through a power failure. At least `hinted` replicas have an fsynced hint, or have already received and fsynced it. A record
+ * counts as holding a version if its clock covers the dot. Each replica set of the key must meet the level.
  *
- * `copies-at-heal`: when the faults end, before anybody reads or repairs, each acknowledged write is still on as many homes as
- * `copies-left.ts` counts. A damaged record counts as one that holds it: it says that it is damaged.
+ * `copies-at-heal`: when the faults end, before any read or repair, each acknowledged write is on as many replicas as
+ * `copies-left.ts` requires. A corrupt record counts as a copy, because the corruption is detectable.
  *
- * `next-owners-filled`: when the next owners of a key begin to decide alone, each of them holds every write that was acknowledged before
- * both sets of owners began to decide together, if one home is certain to have it.
+ * `next-owners-filled`: when the joint phase ends, each new replica holds every write acknowledged before that phase, provided that
+ * at least one copy must have survived.
  *
- * A home that lost memory since the call began may have lost this; power takes only what was not fsynced. A node that
- * lost its disk lost the hints it kept, and nothing is claimed for them.
+ * Replicas that lost data since the call started are exempt, though a power failure excuses only unsynced data. Hints on a lost
+ * disk are exempt too.
  */
 
 import { crc32 } from 'node:zlib';
@@ -29,16 +27,16 @@ import type { DoneWrite } from '../../checkers/known-versions.ts';
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix } from './simulated-disk.ts';
 
-/** What is on a node's disk under an engine key; `durable`: what would be there after a loss of power now. */
+/** Looks up an engine key on a node's disk, either as it is or as it would be after a power failure. */
 export interface ObservedDisk {
   entryNow(key: Uint8Array): Uint8Array | undefined;
   durableNow(key: Uint8Array): Uint8Array | undefined;
 }
 
-/** Where a key's records are. */
+/** The location of a key's records. */
 export interface KeyPlace {
   readonly homes: readonly string[];
-  /** See `KeyHistory.formerReplicas`. What they have handed over is on one of the homes. */
+  /** See `KeyHistory.formerReplicas`. Records that they transferred are on a current replica. */
   readonly formerReplicas?: readonly string[] | undefined;
   readonly replicasLeast?: number | undefined;
   readonly engineKey: Uint8Array;
@@ -50,27 +48,27 @@ export interface AcknowledgementObserverDependencies {
   readonly placeOf: (bucket: string, key: string) => KeyPlace;
   /** See `MapObserver.groupsOf`. */
   readonly groupsOf: (recordKey: Uint8Array, mapNumber: number) => readonly (readonly string[])[] | undefined;
-  /** Grows while the run goes on. */
+  /** Appended to during the run. */
   readonly memoryLosses: readonly MemoryLoss[];
-  /** True when a tombstone that had seen the write may be gone by then: nobody has to know of the write any more. */
+  /** Returns true if a tombstone that covered the write may have been collected by `nowMs`. */
   readonly mayBeCollected: (write: DoneWrite, nowMs: number) => boolean;
   readonly nowMs: () => number;
 }
 
-/** What a disk knows of a dot. */
+/** Whether a disk holds a dot. */
 type Holding = 'holds' | 'lacks' | 'damaged';
 
 export class AcknowledgementObserver {
   readonly violations: Violation[] = [];
   readonly #deps: AcknowledgementObserverDependencies;
-  /** All that clients have heard of, in this order. */
+  /** All acknowledged writes, in order of acknowledgment. */
   readonly writes: DoneWrite[] = [];
 
   constructor(dependencies: AcknowledgementObserverDependencies) {
     this.#deps = dependencies;
   }
 
-  /** A client hears that its write succeeded. Call it in the event in which it does. */
+  /** Checks a successful write. Call it in the same event in which the client receives the response. */
   writeDone(attempt: WriteAttempt): void {
     if (attempt.outcome.kind !== 'done' || attempt.outcome.dot === undefined) return;
     const write = attempt as DoneWrite;
@@ -118,12 +116,12 @@ export class AcknowledgementObserver {
     }
   }
 
-  /** Nodes that own the key no more may count among `acked` and `synced`, but not here. */
+  /** Checks each replica set. Former replicas may count toward `acked` and `synced`, but not here. */
   #checkGroups(write: DoneWrite, place: KeyPlace, losses: readonly MemoryLoss[]): void {
     const { level, durability, outcome } = write;
     const { mapNumber, hinted, replayed } = outcome;
     if (mapNumber === undefined || level === 'any') return;
-    // It tells of one replica only.
+    // A replayed touch reports only one replica.
     if (write.action === 'touch' && replayed) return;
     const groups = this.#deps.groupsOf(place.recordKey, mapNumber) ?? [];
     const expect = (group: readonly string[], needed: number, view: keyof ObservedDisk): void => {
@@ -146,7 +144,7 @@ export class AcknowledgementObserver {
       expect([...new Set(groups.flat())], 1 - hinted, 'durableNow');
   }
 
-  /** The faults are over, and nothing was repaired since. */
+  /** Checks `copies-at-heal`. Call it when the faults end, before any repair. */
   faultsOver(): void {
     const nowMs = this.#deps.nowMs();
     for (const write of this.writes) {
@@ -165,8 +163,8 @@ export class AcknowledgementObserver {
   }
 
   /**
-   * New owners decide alone from now on, but no node serves by their map yet. Both sets decided since `togetherMs`. `newOwnersOf`: none
-   * where the owners are the same as before.
+   * Checks `next-owners-filled` at the end of a joint phase that began at `togetherMs`, before any node uses the new map.
+   * `newOwnersOf` returns nothing for keys whose replicas are unchanged.
    */
   ownersReplaced(togetherMs: number, newOwnersOf: (recordKey: Uint8Array) => readonly string[]): void {
     const nowMs = this.#deps.nowMs();
@@ -190,7 +188,7 @@ export class AcknowledgementObserver {
       );
       if (lacking.length === 0) continue;
       const { bucket, key, id, outcome } = write;
-      const message = `${attemptText(write)} was answered as ${outcome.dot}: ${lacking.join(', ')} decides about the key from now on, and lacks it`;
+      const message = `${attemptText(write)} was acknowledged as ${outcome.dot}: ${lacking.join(', ')} became a replica of the key, but lacks it`;
       this.violations.push({
         checker: 'next-owners-filled',
         message,
@@ -212,7 +210,7 @@ export class AcknowledgementObserver {
     );
   }
 
-  /** Nodes that are no homes, and lost the hints that they kept for others. */
+  /** Counts the fallback nodes that lost their hints. */
   #fallbacksLost({ homes: replicas }: KeyPlace, sinceMs: number): number {
     const lost = this.#deps.memoryLosses.filter(
       (loss) => !replicas.includes(loss.node) && loss.lost !== 'unsynced' && loss.atMs >= sinceMs,
@@ -256,9 +254,9 @@ export class AcknowledgementObserver {
     lost: number,
   ): void {
     const { bucket, key, id, outcome } = write;
-    const who = nodes.length === 0 ? 'no home' : `only ${nodes.join(', ')}`;
-    const excused = lost === 0 ? '' : `, though only ${lost} lost memory since`;
-    const message = `${attemptText(write)} was answered as ${outcome.dot}: ${claim}, and ${who} of its homes ${what}${excused}`;
+    const who = nodes.length === 0 ? 'none' : `only ${nodes.join(', ')}`;
+    const excused = lost === 0 ? '' : `, though only ${lost} lost data since`;
+    const message = `${attemptText(write)} was acknowledged as ${outcome.dot}: ${claim}, but ${who} of its replicas ${what}${excused}`;
     this.violations.push({ checker, message, bucket, key, attempts: [id], atMs: this.#deps.nowMs() });
   }
 }
@@ -275,14 +273,14 @@ function holdingOf(engineKey: Uint8Array, sealed: Uint8Array | undefined, write:
   return knows(record, write.outcome.dot as string) ? 'holds' : 'lacks';
 }
 
-/** Whether the record has seen what has this dot. */
+/** Returns true if the record covers the dot. */
 export function knows({ clock, versions }: VersionedRecord, name: string): boolean {
   const [replica, epoch, counter] = name.split('/').map(Number) as [number, number, number];
   return (
     clock.some(
       (entry) =>
         entry.replica === replica &&
-        // A closed entry stands for the earlier epochs of its replica, too.
+        // A compacted entry also covers the replica's earlier epochs.
         (entry.epoch === epoch || (entry.epoch > epoch && entry.counter === allWrites)) &&
         entry.counter >= counter,
     ) || versions.some(({ dot }) => dot.replica === replica && dot.epoch === epoch && dot.counter === counter)

@@ -1,6 +1,6 @@
 /**
- * A client's connection to a node over the simulated network: `ClientTransport`, as a gRPC library would do it. Requests
- * and answers take their time, are lost in partitions, and break with the node. The client gives up at its deadline.
+ * A `ClientTransport` over the simulated network that behaves like a gRPC library. Messages are delayed or lost in partitions,
+ * calls fail when the node dies, and the client enforces its deadline.
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
@@ -65,15 +65,15 @@ import type { EventOwner } from '../kernel/scheduler.ts';
 import type { ServerCall, SimulatedClientPort } from './client-port.ts';
 import { eventKind, type World } from './world.ts';
 
-/** What a connection asks of the world between client and node. */
+/** The network path between a client and a node. */
 export interface ClientPath {
   readonly node: string;
-  /** Of the life that runs now. `undefined`: nobody listens. */
+  /** The current process's port, or `undefined` if nothing is listening. */
   readonly port: () => SimulatedClientPort | undefined;
-  /** Microseconds for so many bytes, or `blocked`. */
+  /** Returns the delay in microseconds, or `blocked`. */
   readonly delayTo: (bytes: number) => number | 'blocked';
   readonly delayFrom: (bytes: number) => number | 'blocked';
-  /** For the trace: why what was sent last takes so many microseconds. */
+  /** Explains the last message's delay, for the trace. */
   readonly lateTo: (micros: number) => string;
   readonly lateFrom: (micros: number) => string;
 }
@@ -91,7 +91,7 @@ const clusterService = '/kindred.v1.ClusterService/';
 const operationService = '/kindred.v1.OperationService/';
 const unavailable = 14;
 const deadlineExceeded = 4;
-/** Broken connections on which the library sends a call again by itself, in percent: once, and it says so in a header. */
+/** How often the library transparently retries a call after a broken connection. It retries once and sets a header. */
 const libraryRetryPercent = 25;
 
 export class ClientConnection implements ClientTransport {
@@ -161,7 +161,7 @@ export class ClientConnection implements ClientTransport {
     options: CallOptions,
     onResult: (result: OperationResult) => void,
   ): Promise<CallResult<undefined>> {
-    // A few operations a message, as a client does that sends when its socket lets it.
+    // Send a few operations per message, as a client does when its socket is busy.
     const messages: Buffer[] = [];
     for (let from = 0; from < operations.length; ) {
       const to = from + 1 + this.#random.below(4);
@@ -173,7 +173,7 @@ export class ClientConnection implements ClientTransport {
     });
   }
 
-  // ---- for watchers and scanners ----
+  // ---- watchers and scanners ----
 
   watch(
     request: WatchRequest,
@@ -194,7 +194,7 @@ export class ClientConnection implements ClientTransport {
     return this.#stream('Scan', bytes, [], options, (message) => onMessage(ScanResponse.decode(message)));
   }
 
-  // ---- for exporters ----
+  // ---- exporters ----
 
   export(
     request: ExportRequest,
@@ -218,7 +218,7 @@ export class ClientConnection implements ClientTransport {
     );
   }
 
-  // ---- for those that delete ranges ----
+  // ---- range deleters ----
 
   startDelete(request: StartDeleteRequest, options: CallOptions): Promise<CallResult<StartDeleteResponse>> {
     const path = `${operationService}StartDelete`;
@@ -230,7 +230,7 @@ export class ClientConnection implements ClientTransport {
     return this.#unary(path, GetOperationRequest, request, GetOperationResponse, options);
   }
 
-  // ---- for operators ----
+  // ---- operators ----
 
   planChange(request: PlanChangeRequest, options: CallOptions): Promise<CallResult<PlanChangeResponse>> {
     return this.#unary(
@@ -304,7 +304,7 @@ export class ClientConnection implements ClientTransport {
       response = responseCodec.decode(message);
     });
     if (result.kind === 'failed') return result;
-    if (response === undefined) return failed(unavailable, 'the call ended without an answer');
+    if (response === undefined) return failed(unavailable, 'the call ended without a response');
     return { kind: 'answered', response };
   }
 
@@ -317,7 +317,7 @@ export class ClientConnection implements ClientTransport {
   ): Promise<CallResult<undefined>> {
     const first = await this.#attempt(method, request, messages, options, 0, onMessage);
     const isBroken = first.kind === 'failed' && first.code === unavailable && first.detail === undefined;
-    // Transparent retries are for calls of one message, and most libraries make none.
+    // Transparent retries apply only to calls with one message, and most libraries don't make them.
     if (!isBroken || messages !== undefined || !this.#random.percent(libraryRetryPercent)) return first;
     return this.#attempt(method, request, messages, options, 1, onMessage);
   }
@@ -347,7 +347,7 @@ export class ClientConnection implements ClientTransport {
           peer: this.node,
           text:
             result.kind === 'answered'
-              ? `${method} answered`
+              ? `${method} succeeded`
               : `${method} failed: ${result.code} ${result.message}`,
         });
         resolve(result);
@@ -357,8 +357,8 @@ export class ClientConnection implements ClientTransport {
         this.#owner,
         eventKind.client,
         () => {
-          finish(failed(deadlineExceeded, 'the client gave up at its deadline'));
-          // The node hears of it, if the network lets it.
+          finish(failed(deadlineExceeded, 'the client deadline expired'));
+          // Send the cancellation to the node, unless the network is blocked.
           const delay = this.#path.delayTo(16);
           const server = call;
           const owner = this.#path.port()?.owner;
@@ -366,9 +366,9 @@ export class ClientConnection implements ClientTransport {
           scheduler.at(scheduler.nowMicros + delay, owner, eventKind.call, () => server.cancel());
         },
       );
-      /** To the client, in order: what is sent later does not arrive earlier. */
+      /** The arrival time of the last response, which keeps responses in order. */
       let lastArrival = 0;
-      /** What is behind a lost message does not arrive either: these calls last long enough for that to matter. */
+      /** True once a message is lost. Later messages on a long-lived stream must not arrive either. */
       let isBroken = false;
       const toClient = (bytes: number, text: string, run: () => void): void => {
         const delay = isBroken ? 'blocked' : this.#path.delayFrom(bytes);
@@ -408,7 +408,7 @@ export class ClientConnection implements ClientTransport {
         peer: this.node,
         message,
         direction: delay === 'blocked' ? 'lost' : 'sent',
-        text: `${method}${attempts > 0 ? ' (again, by the library)' : ''}`,
+        text: `${method}${attempts > 0 ? ' (transparent retry)' : ''}`,
       });
       if (delay === 'blocked') return;
       const late = trace === undefined ? '' : this.#path.lateTo(delay);
@@ -424,7 +424,7 @@ export class ClientConnection implements ClientTransport {
           direction: 'arrived',
           text: `${method}${late}`,
         });
-        // The header says how long the client still waits, reckoned when it was sent.
+        // The header carries the time that remained when the request was sent.
         const server = port.begin(
           method.startsWith('/') ? method : service + method,
           request,
@@ -432,7 +432,7 @@ export class ClientConnection implements ClientTransport {
           {
             message: (bytes) => {
               scheduler.mix(bytes.length);
-              toClient(bytes.length, `${method} answer`, () => {
+              toClient(bytes.length, `${method} response`, () => {
                 if (!over) onMessage(bytes);
               });
             },
@@ -469,11 +469,11 @@ export class ClientConnection implements ClientTransport {
         return;
       }
       scheduler.at(scheduler.nowMicros + delay, target.owner, eventKind.call, () => {
-        // The port may have closed while the request was on its way.
+        // The port may have closed while the request was in flight.
         if (this.#path.port() === target) arrive(target);
         else toClient(64, 'connection refused', () => finish(failed(unavailable, 'connection refused')));
       });
-      // Dies with the life of the process that it was sent to.
+      // The call fails if the target process dies.
       forget = target.onBreak(() => {
         const back = this.#path.delayFrom(64);
         if (back === 'blocked') return;

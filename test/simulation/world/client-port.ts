@@ -1,7 +1,6 @@
 /**
- * The client port of a simulated node, and the connections of clients to it. What gRPC does on the wire is done here with
- * messages in memory: bytes in, bytes and trailers out, deadlines, cancellation, broken connections. Behind it stand the
- * real handlers, the real services and the real encoding.
+ * The client port of a simulated node. It emulates gRPC in memory, including trailers, deadlines, cancellation and broken
+ * connections, in front of the real handlers and encoding.
  */
 
 import { EventEmitter } from 'node:events';
@@ -18,18 +17,18 @@ import type { OpenClientPort } from '../../../src/node/node-overrides.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import type { SimulatedClock } from '../kernel/simulated-clock.ts';
 
-/** What a caller hears of its call. Each is called while an event of the node runs. */
+/** Callbacks for the client side of a call. Each runs during one of the node's events. */
 export interface CallListener {
   message(bytes: Uint8Array): void;
-  /** The end. `undefined`: OK. */
+  /** Called when the call ends. `status` is `undefined` for OK. */
   ended(status: StatusObject | undefined): void;
 }
 
-/** A call as the node sees it: what grpc-js would hand to its handler. */
+/** The server side of a call, as grpc-js would pass it to a handler. */
 export class ServerCall extends EventEmitter {
   readonly metadata: Metadata = new Metadata();
   readonly request: Buffer;
-  /** What the handlers take of the HTTP/2 stream beneath. */
+  /** The part of the underlying HTTP/2 stream that the handlers use. */
   readonly call: { readonly stream: { writableEnded: boolean; close: () => void } };
   cancelled = false;
   readonly #deadlineEpochMs: number;
@@ -37,7 +36,7 @@ export class ServerCall extends EventEmitter {
   #paused = true;
   #inbox: (Buffer | undefined)[] = [];
   #over = false;
-  /** The client reads nothing, and this message fills all buffers between. */
+  /** Set while the client isn't reading. One unsent message fills all buffers. */
   #asleep: { unsent: (() => void) | undefined } | undefined;
 
   constructor(request: Buffer, deadlineEpochMs: number, listener: CallListener) {
@@ -63,7 +62,7 @@ export class ServerCall extends EventEmitter {
       return false;
     }
     if (!this.#over) this.#listener.message(message);
-    // Taken by the socket: what the client has not read waits there.
+    // The socket accepts the message and buffers it until the client reads it.
     queueMicrotask(written);
     return true;
   }
@@ -89,7 +88,7 @@ export class ServerCall extends EventEmitter {
 
   override on(event: string | symbol, listener: (...args: never[]) => void): this {
     super.on(event, listener as (...args: unknown[]) => void);
-    // As on any stream of Node's: whoever listens for data has it flow.
+    // As with any Node.js stream, adding a data listener starts the flow.
     if (event === 'data') this.resume();
     return this;
   }
@@ -100,7 +99,7 @@ export class ServerCall extends EventEmitter {
     this.#asleep = { unsent: undefined };
   }
 
-  /** The client takes all that waits, and returns how many messages that were. */
+  /** Delivers all queued messages to the client, and returns their number. */
   wake(): number {
     const asleep = this.#asleep;
     let waiting = 0;
@@ -108,7 +107,7 @@ export class ServerCall extends EventEmitter {
       const { unsent } = asleep;
       asleep.unsent = undefined;
       waiting++;
-      // The sender writes the next one at once, if it has one.
+      // The sender immediately writes its next message, if any.
       unsent();
     }
     this.#asleep = undefined;
@@ -126,7 +125,7 @@ export class ServerCall extends EventEmitter {
     this.#deliver();
   }
 
-  /** The client is gone, or its deadline has passed. */
+  /** Cancels the call because the client disconnected or its deadline passed. */
   cancel(): void {
     if (this.#over) return;
     this.#over = true;
@@ -149,12 +148,12 @@ export class ServerCall extends EventEmitter {
     this.#over = true;
     this.call.stream.writableEnded = true;
     this.#listener.ended(status);
-    // grpc-js says so at every end of a call, a good one included.
+    // grpc-js emits this at the end of every call, even a successful one.
     super.emit('cancelled');
   }
 }
 
-/** The open port of one life of a node. */
+/** The client port of one process. */
 export class SimulatedClientPort {
   readonly owner: EventOwner;
   readonly #routes: ReadonlyMap<string, Route>;
@@ -168,7 +167,7 @@ export class SimulatedClientPort {
     this.#routes = routes;
   }
 
-  /** Begins a call. `timeoutMs` is what the client's header says. */
+  /** Starts a call. `timeoutMs` comes from the client's header. */
   begin(
     path: string,
     request: Buffer,
@@ -177,7 +176,7 @@ export class SimulatedClientPort {
   ): ServerCall {
     const route = this.#routes.get(path);
     if (route === undefined) throw new Error(`the node has no method ${path}`);
-    // grpc-js reckons the deadline with the wall clock of the server's machine.
+    // grpc-js computes the deadline from the server's wall clock.
     const call = new ServerCall(request, this.#clock.wallMicros() / 1000 + options.timeoutMs, {
       message: (bytes) => listener.message(bytes),
       ended: (status) => {
@@ -203,13 +202,13 @@ export class SimulatedClientPort {
     return call;
   }
 
-  /** Calls back when the connections break that are open now; the result takes it back. */
+  /** Registers a callback for when the open connections break. Returns a function that unregisters it. */
   onBreak(listener: () => void): () => void {
     this.#breakListeners.add(listener);
     return () => this.#breakListeners.delete(listener);
   }
 
-  /** The port is gone, and with it every connection: clients hear of it, the node (if it lives) of its calls. */
+  /** Closes the port and breaks its connections. If the node is alive, its calls are canceled too. */
   close(node: 'alive' | 'dead'): void {
     for (const listener of [...this.#breakListeners]) listener();
     this.#breakListeners.clear();
@@ -218,7 +217,7 @@ export class SimulatedClientPort {
   }
 }
 
-/** Opens client ports for one life of a node: `opened` hears of the port, and of its end. */
+/** Returns a port opener for one process. `opened` is called when the port opens and closes. */
 export function clientPortOpener(
   owner: EventOwner,
   clock: SimulatedClock,

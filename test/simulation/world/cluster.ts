@@ -1,4 +1,4 @@
-/** All machines of one simulated cluster, the network between them, and the observer over their disks. */
+/** The machines, network and disk observers of one simulated cluster. */
 
 import type { NodeSnapshot } from '../../../src/api/admin/diagnostic-service.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
@@ -31,14 +31,13 @@ import { type Ports, SimulatedProcess } from './simulated-process.ts';
 import type { World } from './world.ts';
 
 const hash64 = await loadHash64();
-/** The grace of a configuration that does not say. */
+/** The default grace period. */
 const dayMs = 24 * 3_600_000;
-/** Of plans that do not say. */
 const defaultRepair = { comparisonMs: 2_000 };
-/** Of plans with rot, which nobody hears of before a record is read, and of those with closed epochs. */
+/** The Merkle tree rebuild interval in plans with compaction or corruption. Corruption is found only when a record is read. */
 const rebuildMs = 8_000;
 
-/** What one node thinks of another that is not up. */
+/** One node's view of a peer that it doesn't consider up. */
 export interface Assessment {
   readonly by: string;
   readonly node: string;
@@ -46,18 +45,18 @@ export interface Assessment {
   readonly reason: string;
 }
 
-/** Counts of all nodes and all their lives. */
+/** Totals over all nodes and restarts. */
 export interface RepairWork {
   readonly hintsDelivered: number;
   readonly comparisons: number;
-  /** Keys that were listed because hashes above them differed. */
+  /** The number of keys listed because their tree hashes differed. */
   readonly keysCompared: number;
   readonly keysRepaired: number;
-  /** Trees that were found not to be those of the records. */
+  /** The number of Merkle trees that didn't match their records. */
   readonly treesRepaired: number;
 }
 
-/** The connections of one client, and those of them that lead to members. */
+/** All connections of one client, and the subset that leads to current members. */
 interface ConnectionsOfOne {
   readonly all: readonly ClientConnection[];
   readonly ofMembers: ClientConnection[];
@@ -66,19 +65,16 @@ interface ConnectionsOfOne {
 export class Cluster {
   readonly faults: FaultInjector;
   readonly observer: DiskObserver;
-  /** Compares acknowledgements with the disks. */
   readonly acknowledgements: AcknowledgementObserver;
-  /** Judges what takes the place of damaged records; absent: no bit rots. */
+  /** Absent if the plan corrupts no records. */
   readonly damage: CorruptionObserver | undefined;
-  /** Judges what replicas remove from their disks. */
   readonly collections: CollectionObserver;
-  /** Judges which hints nodes remove; absent where hints may be dropped for their age. */
+  /** Absent if hints may expire during the run. */
   readonly hints: HintObserver | undefined;
-  /** Judges the cluster maps, and knows by them who owns what. */
   readonly maps: MapObserver;
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
-  /** Since when both sets of owners decide, in a change that is under way. */
+  /** When the current joint phase began. */
   #togetherMs = 0;
   readonly #world: World;
   readonly #network: SimulatedNetwork;
@@ -121,7 +117,7 @@ export class Cluster {
             onBug,
             onQuarantine: (node) => {
               if (!this.faults.quarantine(node))
-                onBug(node, 'set its data directory aside, though its disk has never been put back');
+                onBug(node, 'quarantined its data directory, although its disk was never rolled back');
             },
             onServing: (node, mapNumber) => this.maps.serves(node, mapNumber),
             onServed: (node, mapNumber) => this.maps.served(node, mapNumber),
@@ -195,20 +191,18 @@ export class Cluster {
     for (const process of this.#processes.values()) process.start();
   }
 
-  /** Lives that followed the first ones. */
   get restarts(): number {
     let restarts = 0;
     for (const process of this.#processes.values()) restarts += process.restarts;
     return restarts;
   }
 
-  /** When the present process of each node began. Those of the last release are left out: they remember no attempts at a request. */
+  /** The start time of each node's current process. Omits earlier releases, which don't remember the attempts of a request. */
   get startedMs(): ReadonlyMap<string, number> {
     const remembering = [...this.#processes].filter(([, { program }]) => program === thisRelease);
     return new Map(remembering.map(([node, { startedMs }]) => [node, startedMs]));
   }
 
-  /** What the nodes have done to keep their replicas equal. */
   get work(): RepairWork {
     const sum = (gauge: string): number => {
       let total = 0;
@@ -224,17 +218,17 @@ export class Cluster {
     };
   }
 
-  /** Why some node does not serve, or `undefined`: all do. */
+  /** The reason why some node is not ready, or `undefined` if all are. */
   get unready(): string | undefined {
     for (const id of this.maps.members) {
       const { node } = this.#process(id);
-      const reason = node === undefined ? 'it does not run' : node.unreadyReason;
+      const reason = node === undefined ? 'it is not running' : node.unreadyReason;
       if (reason !== undefined) return `${id} is not ready: ${reason}`;
     }
     return undefined;
   }
 
-  /** Whom nodes do not take for up, as they say it themselves. */
+  /** Returns each node's view of the peers that it doesn't consider up. */
   assessments(): readonly Assessment[] {
     const assessments: Assessment[] = [];
     for (const { id, node } of this.#processes.values()) {
@@ -247,7 +241,7 @@ export class Cluster {
     return assessments;
   }
 
-  /** Ends a process or the power of its machine, until `start`. */
+  /** Kills the process or cuts its power, until `start` is called. */
   kill(node: string, how: 'process' | 'power'): void {
     this.#process(node).crash(how, 3_600_000_000);
   }
@@ -261,32 +255,32 @@ export class Cluster {
     return this.#process(node).ports;
   }
 
-  /** Starts a node that is no member, to join. Nothing happens while it runs. */
+  /** Starts a joining node, unless it is already running. */
   turnOn(node: string): void {
     this.#process(node).turnOn();
   }
 
-  /** A node that runs though it is no member, and does not ask to become one. `undefined`: none does. */
+  /** A running node that is neither a member nor trying to join, if any. */
   get stranger(): string | undefined {
     return [...this.#processes.values()].find(
       ({ id, isRunning, isWaiting }) => isRunning && !isWaiting && !this.maps.members.includes(id),
     )?.id;
   }
 
-  /** A record on the disk of a member that does not own it. `undefined`: there is none. */
+  /** Describes a record on a member that is not its replica, if any. */
   get misplaced(): string | undefined {
     for (const node of this.maps.members) {
       for (const { key: engineKey } of this.#process(node).disk.entriesNow(keyPrefix.record)) {
         const recordKey = engineKey.subarray(3);
         if (this.maps.ownersOf(recordKey).homes.includes(node)) continue;
         const name = splitRecordKey(recordKey);
-        return `${node} holds ${name.bucket}/${textOfKey(name)}, which it does not own`;
+        return `${node} holds ${name.bucket}/${textOfKey(name)}, but is not one of its replicas`;
       }
     }
     return undefined;
   }
 
-  /** Nothing passes between the two while on. */
+  /** Blocks or unblocks all traffic between two nodes. */
   separate(a: string, b: string, on: boolean): void {
     this.#network.block(a, b, on);
     this.#network.block(b, a, on);
@@ -296,12 +290,12 @@ export class Cluster {
     return this.#processes.get(node) as SimulatedProcess;
   }
 
-  /** Bytes of hints that wait on any node. */
+  /** The total bytes of pending hints. */
   get hintsLeft(): number {
     return this.#sum('hint_bytes');
   }
 
-  /** No node works for a client, none repairs, and none waits for another. */
+  /** True if no node has client requests, repairs or peer calls in flight. */
   get isQuiet(): boolean {
     const busy = ['requests_in_flight', 'repairs_pending', 'peer_calls_in_flight'] as const;
     return [...this.#processes.values()].every(({ node }) => {
@@ -310,9 +304,9 @@ export class Cluster {
     });
   }
 
-  /** How far off any wall clock was, in milliseconds, since the last `forgetClockErrors`. */
+  /** The largest wall clock error since the last `forgetClockErrors`. */
   get clockErrorMsMax(): number {
-    // Clocks show whole milliseconds.
+    // Clocks have millisecond resolution.
     return Math.max(...[...this.#processes.values()].map(({ clock }) => clock.errorMicrosMax / 1000)) + 1;
   }
 
@@ -321,12 +315,12 @@ export class Cluster {
     for (const { clock } of this.#processes.values()) clock.forgetErrors();
   }
 
-  /** How far off the most hasty clock was at any time. */
+  /** The largest clock error of the whole run. */
   get #hastyMs(): number {
     return Math.max(this.#clockErrorMsEver, this.clockErrorMsMax);
   }
 
-  /** The first key whose homes do not hold the same, but for tombstones that one may have collected; `undefined`: none. */
+  /** Returns the first key whose replicas differ, ignoring tombstones that may have been collected. */
   differing(keys: readonly KeyName[]): KeyName | undefined {
     return keys.find(({ bucket, key }) => {
       const { replicas } = this.observed(bucket, key);
@@ -335,12 +329,12 @@ export class Cluster {
     });
   }
 
-  /** Whether some home has collected the key's tombstone and another has not, or may do so at any time. */
+  /** Returns true if the key's tombstone is partly collected, or could be collected at any moment. */
   isBeingCollected({ bucket, key }: KeyName): boolean {
     return this.observed(bucket, key).replicas.some(({ isAged }) => isAged === true);
   }
 
-  /** What each node holds of the resources that must come to rest. */
+  /** Returns each node's gauges for `resources-at-rest`. */
   resting(): readonly RestingNode[] {
     return this.maps.members.map((id) => ({
       node: id,
@@ -348,7 +342,7 @@ export class Cluster {
     }));
   }
 
-  /** A client's connections, one to each member. The list follows the members. */
+  /** Returns a client's connections, one per member. The list is updated as the membership changes. */
   connections(client: string, owner: EventOwner): readonly ClientConnection[] {
     const connections = { all: this.#connect(client, owner), ofMembers: [] };
     this.#connections.push(connections);
@@ -381,7 +375,7 @@ export class Cluster {
     });
   }
 
-  /** All of a key's history that clients do not see. */
+  /** Returns the part of a key's history that clients can't see. */
   observed(bucket: string, key: string): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
     const { homes: replicas, formerReplicas, replicasLeast, engineKey } = this.#placeOf(bucket, key);
     const mortal = this.#mortalRecords(bucket, key);
@@ -406,18 +400,18 @@ export class Cluster {
       .map(({ dots, clock, deadSinceMicros: since, firstStoredMs }) => ({
         dots,
         clock,
-        // Whatever a clock says: not before it has been somewhere for the grace, which replicas measure without it.
+        // Whatever the wall clocks say, a replica must first hold the record for the grace period.
         mayGoMs: Math.max(this.#mayGoMs(since), heldLongEnoughMs(firstStoredMs, this.#graceMs ?? dayMs)),
       }));
   }
 
-  /** From then on the most hasty clock takes what is dead since then for old enough. */
+  /** Returns when the fastest clock considers a record that died at `sinceMicros` old enough to collect. */
   #mayGoMs(sinceMicros: number): number {
     const deadMs = (sinceMicros - epochMicros) / 1_000;
     return deadMs + (this.#graceMs ?? dayMs) - this.#hastyMs - hybridAheadMs;
   }
 
-  /** By some clock, if by a hasty one only. */
+  /** Returns true if the tombstone is old enough to collect according to any clock. */
   #isAged(state: ReplicaState): boolean {
     const versions = allOf(state);
     if (this.#graceMs === undefined || versions.length === 0) return false;
@@ -425,7 +419,7 @@ export class Cluster {
     return since !== undefined && this.#mayGoMs(since) <= this.#nowMs;
   }
 
-  /** By every clock, as clocks have been since they were last looked at. */
+  /** Returns true if the tombstone is old enough according to every clock, given the recent clock errors. */
   #isSurelyAged(state: ReplicaState): boolean {
     const versions = allOf(state);
     if (this.#graceMs === undefined || versions.length === 0) return false;

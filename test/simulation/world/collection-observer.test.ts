@@ -1,5 +1,3 @@
-/** Records that are removed too early, or while others hold what they had superseded. */
-
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { Version } from '../../../src/core/causality/record.ts';
@@ -17,7 +15,7 @@ const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKeyOf('b', Buffer
 
 type Listener = (key: Uint8Array, value: Uint8Array) => void;
 
-/** Three homes of one key. Time is what a test says it is. */
+/** Three replicas of one key, with a manual clock. */
 class Replicas {
   readonly losses: MemoryLoss[] = [];
   readonly #held = new Map<string, Uint8Array>();
@@ -57,7 +55,7 @@ class Replicas {
     return this.#store(node, atMs, [version], 1);
   }
 
-  /** A deletion that its writer's clock dates `writtenMs`, and that had seen the value. */
+  /** Stores a tombstone that supersedes the value, with the timestamp `writtenMs`. */
   tombstone(node: string, atMs: number, writtenMs: number): this {
     return this.#store(node, atMs, [versionOf(2, { writtenAt: writtenMs * 1_000 })], 2);
   }
@@ -67,7 +65,7 @@ class Replicas {
     return this;
   }
 
-  /** The disk of the node is put back to what it is now when this is called. */
+  /** Copies the node's disk, and returns a function that restores the copy. */
   copy(node: string): () => this {
     const copy: DiskCopy = { entries: new Map(), marks: [] };
     this.#copied.get(node)?.(copy);
@@ -84,7 +82,7 @@ class Replicas {
     return this;
   }
 
-  /** What is said of the removal. */
+  /** Removes the record and returns the violations. */
   removedAt(node: string, atMs: number): readonly string[] {
     this.#nowMs = atMs;
     const value = this.#held.get(node) as Uint8Array;
@@ -116,52 +114,52 @@ function versionOf(counter: number, more: Partial<Version>): Version {
   };
 }
 
-test('an old tombstone that all homes hold may go', () => {
+test('allows collecting an old tombstone that all replicas hold', () => {
   const replicas = new Replicas().tombstone('n1', 1_000, 900).tombstone('n2', 1_000, 900);
   expect(replicas.removedAt('n1', 14_000)).toEqual([]);
 });
 
-test('a tombstone whose replica has not held it for the grace', () => {
+test('reports a tombstone that was held for less than the grace period', () => {
   const replicas = new Replicas().tombstone('n1', 5_000, 900);
   expect(replicas.removedAt('n1', 14_000)).toEqual([
-    'n1 removed b/k from its disk: it was stored there 9000 ms ago, and the grace is 12000 ms',
+    'n1 removed b/k from its disk: it was stored there 9000 ms ago, but the grace period is 12000 ms',
   ]);
 });
 
-test('a restored disk holds a tombstone since it came on the disk that was copied', () => {
+test('a restored disk keeps the original storage time of a tombstone', () => {
   const replicas = new Replicas().tombstone('n1', 1_000, 900);
   const restore = replicas.copy('n1');
   replicas.tombstone('n1', 9_000, 901);
   expect(restore().removedAt('n1', 14_000)).toEqual([]);
 });
 
-test('a tombstone that came back to an emptied disk has not been there for the grace', () => {
+test('the grace period restarts when a tombstone returns to a wiped disk', () => {
   const replicas = new Replicas().tombstone('n1', 1_000, 900).empty('n1').tombstone('n1', 5_000, 900);
   expect(replicas.removedAt('n1', 14_000)).toEqual([
-    'n1 removed b/k from its disk: it was stored there 9000 ms ago, and the grace is 12000 ms',
+    'n1 removed b/k from its disk: it was stored there 9000 ms ago, but the grace period is 12000 ms',
   ]);
 });
 
-test('a deletion that is young by every clock', () => {
+test('reports a deletion that is too recent on every clock', () => {
   expect(new Replicas().tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([
-    `n1 removed b/k from its disk: by no clock was it dead for longer than ${5_000 + hybridAheadMs} ms, and the grace is 12000 ms`,
+    `n1 removed b/k from its disk: it had been dead for at most ${5_000 + hybridAheadMs} ms, but the grace period is 12000 ms`,
   ]);
   expect(new Replicas(7_000).tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([]);
 });
 
-test('another home holds what was deleted, and nothing will tell it', () => {
+test('reports a collection while another replica holds the deleted value', () => {
   const replicas = (): Replicas => new Replicas().value('n3', 500).tombstone('n1', 1_000, 900);
   expect(replicas().removedAt('n1', 14_000)).toEqual([
     'n1 removed b/k from its disk: n3 still holds 1/1/1 ("v1"), which it had superseded',
   ]);
-  // Its old disk came back after the others had compared: whoever meets it refuses it.
+  // The disk was rolled back after anti-entropy, so its peers will fence it.
   expect(replicas().loses('n3', 13_000, 'recent').removedAt('n1', 14_000)).toEqual([]);
   expect(replicas().loses('n3', 900, 'recent').removedAt('n1', 14_000)).toHaveLength(1);
   expect(replicas().loses('n3', 13_000, 'unsynced').removedAt('n1', 14_000)).toHaveLength(1);
 });
 
-test('a value that lives', () => {
+test('reports the removal of a live value', () => {
   expect(new Replicas().value('n1', 500).removedAt('n1', 60_000)).toEqual([
-    'n1 removed b/k from its disk: it holds values that live: 1/1/1 ("v1")',
+    'n1 removed b/k from its disk: it holds live values: 1/1/1 ("v1")',
   ]);
 });

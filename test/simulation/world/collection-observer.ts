@@ -1,16 +1,14 @@
 /**
- * Sees every record that a replica removes from its disk, and judges at that moment what no client could tell in time.
+ * Checks every record removal at the moment that it happens.
  *
- * `collection-is-safe`: a record is removed only when all its versions have been dead for the grace (by the most hasty clock of
- * the cluster); when this replica has held it as it is for the grace of real time, whatever the clocks say; and when no other
- * home of the key holds, on its disk, anything that the removed record had superseded: with nothing left to tell of the
- * deletion, that would be live again.
+ * `collection-is-safe`: a replica may collect a record only if all its versions have been dead for the grace period according to
+ * the fastest clock, and the replica has held it unchanged for the grace period in real time. No other replica may still hold a
+ * version that the record superseded, because that version would be resurrected.
  *
- * `handed-over-before-dropped`: a node that is no home of the key drops its record only when what is in it is on a home.
+ * `handed-over-before-dropped`: a former replica drops a record only after a current replica has its contents.
  *
- * A home that lost its disk, or came back with an old one, after the record arrived here is not looked at: the fence between
- * stores is there for it, and `deleted-stays-deleted` judges what comes of it. Damaged records say that they are; one may be given up
- * when no other home holds anything of its key.
+ * Replicas whose disks were wiped or rolled back after the record arrived are ignored. Store fencing handles them, and
+ * `deleted-stays-deleted` checks the result. A corrupt record may be dropped if no other replica holds anything for its key.
  */
 
 import { crc32 } from 'node:zlib';
@@ -24,7 +22,6 @@ import { linearizableBucket, restoredBucket } from '../../workload/workload-buck
 import { allOf, deadSinceMicros, openedRecord, replicaState } from './disk-observer.ts';
 import { type DiskCopy, keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
-/** What is asked of a disk. */
 export type WatchedDisk = Pick<
   SimulatedDisk,
   'onStored' | 'onRecordRemoved' | 'onCopied' | 'onReplaced' | 'entryNow'
@@ -33,50 +30,49 @@ export type WatchedDisk = Pick<
 export interface CollectionObserverDependencies {
   readonly disks: ReadonlyMap<string, WatchedDisk>;
   readonly replicasOf: (bucket: string, key: string) => readonly string[];
-  /** Grows while the run goes on. */
+  /** Appended to during the run. */
   readonly memoryLosses: readonly MemoryLoss[];
   readonly nowMs: () => number;
-  /** How far the wall clock of any node has been off so far. */
+  /** Returns the largest wall clock error so far. */
   readonly clockErrorMsMax: () => number;
 }
 
 export interface CollectionObserverOptions {
-  /** Of the configuration. */
   readonly graceMs: number;
-  /** What a right clock shows at the beginning: microseconds since 1970. */
+  /** The true time at the start of the run, in microseconds since 1970. */
   readonly microsAtZero: number;
 }
 
-/** A hybrid clock may run ahead of its wall clock by as much after a restart (`saveHighWater` in src/node/node.ts). */
+/** How far a hybrid clock may lead its wall clock after a restart (`saveHighWater` in src/node/node.ts). */
 export const hybridAheadMs = 5_600;
-/** Clocks that count durations drift, by up to 500 parts per million; and timers are early by a little. */
+/** Tolerance for early timers and for monotonic clock drift of up to 500 ppm. */
 const roundingMs = 50;
-/** When a record that is stored at `sinceMs` has been there for the grace, by the quickest of clocks that count durations. */
+/** Returns when the fastest monotonic clock considers a record stored at `sinceMs` held for the grace period. */
 export function heldLongEnoughMs(sinceMs: number, graceMs: number): number {
   return sinceMs + graceMs * 0.999 - roundingMs;
 }
 
-/** A record, and since when a replica holds it as it is. */
+/** A record, and the time since which a replica has held it unchanged. */
 interface Held {
   readonly value: Uint8Array;
   readonly sinceMs: number;
 }
 
-/** Where records begin in an engine key. */
+/** The length of the header before the record key in an engine key. */
 const recordHeaderLength = 3;
 
-/** A disk may take so long to store a record that has come. */
+/** The longest that a disk takes to store a received record. */
 const diskMsMax = 1_000;
 
 export class CollectionObserver {
   readonly violations: Violation[] = [];
-  /** Records that were removed. */
+  /** The number of records removed. */
   collected = 0;
   readonly #deps: CollectionObserverDependencies;
   readonly #options: CollectionObserverOptions;
-  /** By node and engine key. */
+  /** Indexed by node and engine key. */
   readonly #held = new Map<string, Map<string, Held>>();
-  /** What was held when a copy of a disk was made: on a disk that is restored from it, it was there since then. */
+  /** The records held when each disk copy was made. A restored disk keeps their original times. */
   readonly #copied = new WeakMap<DiskCopy, ReadonlyMap<string, Held>>();
 
   constructor(dependencies: CollectionObserverDependencies, options: CollectionObserverOptions) {
@@ -98,14 +94,14 @@ export class CollectionObserver {
     const name = latin1(engineKey);
     const held = this.#heldBy(node);
     const before = held.get(name)?.value;
-    // Written once more as it was, it was there before.
+    // Rewriting identical bytes doesn't reset the time.
     if (before !== undefined && Buffer.compare(before, value) === 0) return;
     held.set(name, { value, sinceMs: this.#deps.nowMs() });
   }
 
   #copiedHeld(copy: DiskCopy): ReadonlyMap<string, Held> {
     const held = this.#copied.get(copy);
-    if (held === undefined) throw new Error('a disk was restored from a copy that nobody made');
+    if (held === undefined) throw new Error('a disk was restored from an unknown copy');
     return held;
   }
 
@@ -117,7 +113,7 @@ export class CollectionObserver {
     const removed = replicaState(node, engineKey, sealed);
     const split = splitRecordKey(engineKey.subarray(recordHeaderLength));
     const path = { bucket: split.bucket, key: textOfKey(split) };
-    // Their leader collects them by other rules, and their clients notice what goes too early.
+    // Leaders collect linearizable records by other rules, and clients would notice an early removal.
     if (split.bucket === linearizableBucket.name || split.bucket === restoredBucket) return;
     if (!this.#deps.replicasOf(path.bucket, path.key).includes(node)) {
       this.#dropped(node, engineKey, { ...path, ...removed });
@@ -139,29 +135,27 @@ export class CollectionObserver {
       this.#heldBy(node).delete(latin1(engineKey));
       const others = this.#deps.replicasOf(path.bucket, path.key).filter((replica) => replica !== node);
       const holder = others.find((replica) => this.#couldRepair(replica, engineKey));
-      if (holder !== undefined) violate(`its record was damaged, and ${holder} holds what could repair it`);
+      if (holder !== undefined) violate(`the record was corrupt, and ${holder} could have repaired it`);
       return;
     }
     const nowMs = this.#deps.nowMs();
     const { graceMs, microsAtZero } = this.#options;
     const since = deadSinceMicros(allOf(removed));
     if (since === undefined) {
-      violate(`it holds values that live: ${dotsOf(removed)}`);
+      violate(`it holds live values: ${dotsOf(removed)}`);
       return;
     }
     const hastyMs = nowMs + this.#deps.clockErrorMsMax() + hybridAheadMs;
     const deadMs = hastyMs - (since - microsAtZero) / 1_000;
     if (deadMs < graceMs)
-      violate(
-        `by no clock was it dead for longer than ${Math.round(deadMs)} ms, and the grace is ${graceMs} ms`,
-      );
+      violate(`it had been dead for at most ${Math.round(deadMs)} ms, but the grace period is ${graceMs} ms`);
     const storedAtMs = this.#heldBy(node).get(latin1(engineKey))?.sinceMs;
     this.#heldBy(node).delete(latin1(engineKey));
     const heldMs = storedAtMs === undefined ? graceMs : nowMs - storedAtMs;
-    // A deletion counts from when it came, and comparisons with other homes take longer than the disk.
+    // The grace period starts when the deletion arrives. With other replicas, anti-entropy takes longer than the disk write.
     const isAlone = this.#deps.replicasOf(path.bucket, path.key).length === 1;
     if (heldMs < heldLongEnoughMs(0, graceMs) - (isAlone ? diskMsMax : 0))
-      violate(`it was stored there ${Math.round(heldMs)} ms ago, and the grace is ${graceMs} ms`);
+      violate(`it was stored there ${Math.round(heldMs)} ms ago, but the grace period is ${graceMs} ms`);
     this.#lookAtOthers(node, engineKey, record, { ...path, sinceMs: storedAtMs ?? 0, violate });
   }
 
@@ -184,7 +178,7 @@ export class CollectionObserver {
           theirs.some((version) => version.dot === dot) ||
           coversParts(clock, partsOf(dot)),
       );
-    // What is dead the homes may have collected.
+    // The replicas may have collected dead versions.
     const missing = allOf(removed).find(
       ({ dot, value, expiresAtMicros }) =>
         value !== undefined && expiresAtMicros === undefined && !isKnown(dot),
@@ -192,7 +186,7 @@ export class CollectionObserver {
     if (missing === undefined) return;
     this.violations.push({
       checker: 'handed-over-before-dropped',
-      message: `${node} dropped ${bucket}/${key}, which it owns no more, and no home has ${missing.dot} ("${missing.value}")`,
+      message: `${node} dropped ${bucket}/${key} as a former replica, but no current replica has ${missing.dot} ("${missing.value}")`,
       bucket,
       key,
       attempts: [],
@@ -200,7 +194,7 @@ export class CollectionObserver {
     });
   }
 
-  /** Whether a home holds a record that is not as good as nothing: one that lives, or has not been dead for the grace. */
+  /** Returns true if the replica holds a record that is live or has been dead for less than the grace period. */
   #couldRepair(replica: string, engineKey: Uint8Array): boolean {
     const versions = allOf(
       replicaState(replica, engineKey, this.#deps.disks.get(replica)?.entryNow(engineKey)),

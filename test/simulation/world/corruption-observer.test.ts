@@ -1,5 +1,3 @@
-/** What may take the place of a record that has rotted, and what may not. */
-
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
@@ -14,7 +12,7 @@ import { CorruptionObserver } from './corruption-observer.ts';
 const recordKey = recordKeyOf('b', Buffer.from('k'));
 const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
 
-/** What n1 stores has seen this many writes of replica a; a client was told of the second of them. */
+/** Returns the violations for a record on n1 that covers some of replica a's writes. The second write was acknowledged. */
 function messagesOf(
   counters: readonly [before: number, after: number],
   { acked = 2, losses = [] as readonly MemoryLoss[], rots = true } = {},
@@ -41,21 +39,21 @@ function messagesOf(
   return observer.violations.map(({ checker, message }) => `${checker}: ${message}`);
 }
 
-test('what takes the place of a damaged record has seen what a quorum had acknowledged', () => {
+test('the replacement for a corrupt record must cover quorum-acknowledged writes', () => {
   expect(messagesOf([2, 3])).toEqual([]);
   expect(messagesOf([2, 1])).toEqual([
     expect.stringMatching(
-      /^damage-restored-whole: put 1 .* answered as 1\/1\/2, and n1 had it\. .* lacks it$/,
+      /^damage-restored-whole: put 1 .* acknowledged as 1\/1\/2, and n1 had it\. .* lacks it$/,
     ),
   ]);
 });
 
-test('nothing is claimed for what the record had not seen, what one node acknowledged, and what others lost', () => {
+test('exempts writes that the record lacked, that one node acknowledged, or that other replicas lost', () => {
   expect(messagesOf([1, 1])).toEqual([]);
   expect(messagesOf([2, 1], { acked: 1 })).toEqual([]);
   expect(messagesOf([2, 1], { losses: [{ node: 'n2', atMs: 95, lost: 'unsynced' }] })).toEqual([]);
   expect(messagesOf([2, 1], { rots: false })).toEqual([]);
-  // Repaired between the two, and a repair of the first damage may still be on its way.
+  // The record was corrupted twice, and a repair of the first corruption may still be in flight.
   const earlier = { node: 'n1', atMs: 5, lost: 'records', keys: new Set(['b/k']) } as const;
   expect(messagesOf([2, 1], { losses: [earlier] })).toEqual([]);
 });

@@ -1,9 +1,8 @@
 /**
- * `damage-restored-whole`: what takes the place of a damaged record has seen every write that this record had seen and a quorum had
- * acknowledged. So a replica vouches for no less than before its disk rotted.
+ * `damage-restored-whole`: the replacement for a corrupt record covers every quorum-acknowledged write that the original covered.
  *
- * Nothing is claimed for a write whose homes have lost more than this record. Nor for a record that rots again soon after it was repaired:
- * another repair of the first damage may still be on its way. It knows nothing of the writes since, and is stored all the same.
+ * Writes whose replicas lost other data too are exempt. So is a record that is corrupted again soon after a repair, because a
+ * second repair of the first corruption may still be in flight, and it lacks the newer writes.
  */
 
 import { crc32 } from 'node:zlib';
@@ -21,19 +20,19 @@ import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 export interface CorruptionObserverDependencies
   extends Pick<AcknowledgementObserverDependencies, 'placeOf' | 'memoryLosses' | 'mayBeCollected' | 'nowMs'> {
   readonly disks: ReadonlyMap<string, Pick<SimulatedDisk, 'onStored' | 'onReplaced'>>;
-  /** All that were acknowledged so far. */
+  /** All writes acknowledged so far. */
   readonly writes: readonly DoneWrite[];
 }
 
-/** A record as it was stored, before any of its bits rotted. */
+/** A record as it was stored, before any corruption. */
 interface Stored {
   readonly value: Uint8Array;
   readonly atMs: number;
 }
 
-/** A repair that was begun has ended by then, or is given up. */
+/** The longest that a repair takes to finish or give up. */
 const repairMsMax = 30_000;
-/** Where records begin in an engine key. */
+/** The length of the header before the record key in an engine key. */
 const recordHeaderLength = 3;
 
 export class CorruptionObserver {
@@ -79,7 +78,7 @@ export class CorruptionObserver {
       if (dot === undefined || acked < quorumOf(place.homes.length) || acked < 2) continue;
       if (!knows(had, dot) || knows(has, dot) || mayBeCollected(write, nowMs)) continue;
       if (losses.some((loss) => isMore(loss, node) && loss.atMs >= write.invokedMs)) continue;
-      const message = `${attemptText(write)} was answered as ${dot}, and ${node} had it. What ${node} has stored in the place of its damaged record lacks it`;
+      const message = `${attemptText(write)} was acknowledged as ${dot}, and ${node} had it. The replacement for its corrupt record lacks it`;
       this.violations.push({
         checker: 'damage-restored-whole',
         message,

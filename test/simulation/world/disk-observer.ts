@@ -1,4 +1,4 @@
-/** Sees every record that any replica stores: what clients never see of a run, and checkers want to know. */
+/** Records every version that any replica stores, for the checkers. */
 
 import { crc32 } from 'node:zlib';
 import { MalformedError } from '../../../src/core/binary.ts';
@@ -38,7 +38,7 @@ type Witnessed = WitnessedVersion & {
   replaced: readonly DotName[] | undefined;
 };
 
-/** When the last version of a record is dead: its deadline, or the time of the deletion. `undefined`: never. */
+/** Returns when the last version of a record expires or was deleted, or `undefined` if one lives forever. */
 export function deadSinceMicros(versions: readonly SeenVersion[]): number | undefined {
   let since: number | undefined;
   for (const { value, writtenAtMicros, expiresAtMicros } of versions) {
@@ -48,12 +48,12 @@ export function deadSinceMicros(versions: readonly SeenVersion[]): number | unde
   return since;
 }
 
-/** A record that dies, or is dead. */
+/** A record that is dead or will expire. */
 export interface DeadRecord {
   readonly dots: readonly string[];
   readonly clock: ClockEntries;
   readonly deadSinceMicros: number;
-  /** When it was first on a disk, in milliseconds of the run. */
+  /** When it first reached a disk, in virtual time. */
   readonly firstStoredMs: number;
 }
 
@@ -79,17 +79,17 @@ export class DiskObserver {
     });
   }
 
-  /** Keys of which a record with closed epochs was stored. */
+  /** The number of keys that had a compacted record. */
   get keysClosed(): number {
     return this.#closed.size;
   }
 
-  /** Every version ever stored under the key, by whatever replica, in the order of their first appearance. */
+  /** Returns every version of the key that any replica stored, in order of first appearance. */
   witnessed(bucket: string, key: string): readonly WitnessedVersion[] {
     return this.#byKey.get(`${bucket}/${key}`) ?? [];
   }
 
-  /** Every record without a version that lives for ever, by whatever replica it was stored. */
+  /** Returns every stored record of the key that has only deletions and expiring versions. */
   mortal(bucket: string, key: string): readonly DeadRecord[] {
     return [...(this.#mortal.get(`${bucket}/${key}`)?.values() ?? [])];
   }
@@ -108,7 +108,7 @@ export class DiskObserver {
     records.set(identity, { dots, clock, deadSinceMicros: since, firstStoredMs });
   }
 
-  /** Whose dots have a replica id, by the entries in which a store keeps it. */
+  /** Learns a node's replica ID from its identity entries. */
   #learnReplica(node: string, engineKey: Uint8Array, sealed: Uint8Array): void {
     if (engineKey[0] !== identityPrefix) return;
     if (!replicaNames.has(Buffer.from(engineKey.subarray(1)).toString('latin1'))) return;
@@ -118,13 +118,13 @@ export class DiskObserver {
 
   #stored(node: string, engineKey: Uint8Array, sealed: Uint8Array, sealedBefore?: Uint8Array): void {
     const bytes = openValue(crc32, engineKey, sealed);
-    // What clients are told of linearizable keys is checked by itself.
+    // Linearizable keys have their own checker.
     if (bytes === undefined || isLinearizableRecord(bytes)) return;
     const name = splitRecordKey(engineKey.subarray(headerLength));
     const key = textOfKey(name);
     const record = openedRecord(bytes);
     if (record === undefined) {
-      this.#onMalformed(node, `stored what is no record under ${name.bucket}/${key}`);
+      this.#onMalformed(node, `stored an invalid record under ${name.bucket}/${key}`);
       return;
     }
     this.#remember(`${name.bucket}/${key}`, record);
@@ -176,7 +176,7 @@ function replacedBy(
     .map(dotName);
 }
 
-/** What the disk of `node` holds under the engine key, opened. */
+/** Decodes the record that `node` holds under the engine key. */
 export function replicaState(
   node: string,
   engineKey: Uint8Array,
@@ -196,7 +196,7 @@ export function replicaState(
   };
 }
 
-/** The record in the bytes. `undefined`: nothing that a node could have meant to store. */
+/** Decodes a record, or returns `undefined` if the bytes are invalid. */
 export function openedRecord(bytes: Uint8Array): VersionedRecord | undefined {
   try {
     return isLinearizableRecord(bytes)
@@ -208,7 +208,7 @@ export function openedRecord(bytes: Uint8Array): VersionedRecord | undefined {
   }
 }
 
-/** All that a record holds, to tell whether it is dead. */
+/** Returns all versions of a record, including its CRDT value. */
 export function allOf({
   versions,
   merged,

@@ -1,47 +1,47 @@
 /**
- * What a simulated disk holds: the entries that a process reads back, and how to undo the batches that no sync has
- * covered yet. A power failure undoes some of them; the death of a process none.
+ * The contents of a simulated disk, with an undo log for unsynced batches. A power failure undoes some of those batches, but a
+ * process crash undoes none.
  */
 
 import { mapKeyOf } from '../../../src/core/bytes.ts';
 import type { EngineOperation } from '../../../src/storage/engine.ts';
 
-/** One stored entry. Replaced, never changed, so that iterations and copies may hold on to it. */
+/** One stored entry. It is immutable, so iterators and copies can share it. */
 export interface DiskEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** All that is on a disk at one moment, for a restore. */
+/** A snapshot of a disk. */
 export interface DiskCopy {
   readonly entries: ReadonlyMap<string, DiskEntry>;
   readonly marks: readonly string[];
 }
 
-/** What a batch replaced, in the order of its operations. */
+/** The entries that a batch replaced, in operation order. */
 interface UnsyncedBatch {
   readonly atMicros: number;
   readonly replaced: { readonly mapKey: string; readonly before: DiskEntry | undefined }[];
 }
 
-/** An operating system writes back by itself what has been dirty for so long. */
+/** The operating system writes back dirty data after this long. */
 const writebackMicros = 30_000_000;
 
 export class DiskState {
-  /** Marks of the directory (src/storage/data-directory/directory-marker.ts). Their making and removal is synced. */
+  /** The directory's marker files (src/storage/data-directory/directory-marker.ts). Changes to them are synced. */
   marks: string[] = [];
   #entries = new Map<string, DiskEntry>();
   #unsynced: UnsyncedBatch[] = [];
-  /** Map keys in order; their order is that of the bytes. `undefined` when a key came or went since. */
+  /** The map's keys in byte order. Reset to `undefined` when a key is added or removed. */
   #sorted: string[] | undefined;
   #bytes = 0;
 
-  /** Bytes of all keys and values. */
+  /** The total size of all keys and values. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Batches that a power failure may take. */
+  /** The number of batches that a power failure could lose. */
   get unsyncedBatches(): number {
     return this.#unsynced.length;
   }
@@ -50,7 +50,7 @@ export class DiskState {
     return this.#entries.get(mapKeyOf(key));
   }
 
-  /** What a power failure now would leave under the key, if it took every batch that it can. */
+  /** Returns the entry that would remain if a power failure lost every unsynced batch. */
   durable(key: Uint8Array): DiskEntry | undefined {
     const mapKey = mapKeyOf(key);
     for (const { replaced } of this.#unsynced) {
@@ -59,7 +59,7 @@ export class DiskState {
     return this.#entries.get(mapKey);
   }
 
-  /** Entries from `from` up to, without, `to`, ascending. */
+  /** Returns the entries in [from, to) in ascending order. */
   range(from: Uint8Array, to: Uint8Array, limit: number = Number.POSITIVE_INFINITY): DiskEntry[] {
     this.#sorted ??= [...this.#entries.keys()].sort();
     const sorted = this.#sorted;
@@ -73,7 +73,7 @@ export class DiskState {
     return found;
   }
 
-  /** Applies a batch; it is not synced. Keys and values are kept as they are given. */
+  /** Applies a batch without syncing it. Keys and values are not copied. */
   apply(operations: readonly EngineOperation[], nowMicros: number): void {
     const replaced: UnsyncedBatch['replaced'] = [];
     for (const operation of operations) {
@@ -86,7 +86,7 @@ export class DiskState {
     this.#unsynced.push({ atMicros: nowMicros, replaced });
   }
 
-  /** What the operating system has written back by itself by now survives a power failure. */
+  /** Marks as durable the batches that the operating system has written back by now. */
   writeBack(nowMicros: number): void {
     const isDirty = (batch: UnsyncedBatch): boolean => batch.atMicros > nowMicros - writebackMicros;
     const [first] = this.#unsynced;
@@ -95,12 +95,12 @@ export class DiskState {
     this.#unsynced.splice(0, dirty < 0 ? this.#unsynced.length : dirty);
   }
 
-  /** Everything applied so far survives a power failure. */
+  /** Makes all applied batches durable. */
   sync(): void {
     if (this.#unsynced.length > 0) this.#unsynced = [];
   }
 
-  /** Undoes all unsynced batches but the first `kept`; those count as synced from now on. */
+  /** Undoes all unsynced batches except the first `kept`, which become durable. */
   loseUnsynced(kept: number): void {
     const lost = this.#unsynced.splice(kept);
     for (let i = lost.length - 1; i >= 0; i--) {
@@ -113,7 +113,7 @@ export class DiskState {
     this.sync();
   }
 
-  /** Puts other bytes under an existing key, past all batches: rot, not a write. */
+  /** Corrupts an existing entry, bypassing the undo log. */
   replaceValue(entry: DiskEntry, value: Uint8Array): void {
     this.#entries.set(mapKeyOf(entry.key), { key: entry.key, value });
   }
@@ -123,8 +123,8 @@ export class DiskState {
   }
 
   /**
-   * Holds what `copy` holds, synced; nothing without one. Copies of marks are other marks, because no copy of files has their
-   * inode; a snapshot of the volume beneath them has (`keepsMarks`).
+   * Replaces the contents with `copy`, or empties the disk. Copied marker files count as different, because they get new inodes. A
+   * volume snapshot preserves them (`keepsMarks`).
    */
   reset(copy: DiskCopy = { entries: new Map(), marks: [] }, keepsMarks = false): void {
     this.#entries = new Map(copy.entries);
@@ -147,7 +147,7 @@ export class DiskState {
   }
 }
 
-/** Index of the first element that is not below `wanted`. */
+/** Returns the index of the first element that is not less than `wanted`. */
 function positionOf(sorted: readonly string[], wanted: string): number {
   let low = 0;
   let high = sorted.length;

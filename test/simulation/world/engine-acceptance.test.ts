@@ -1,4 +1,4 @@
-/** The engines that processes open on a simulated disk do what every engine does. */
+/** Runs the storage engine acceptance suite on the simulated disk. */
 
 import { afterAll, beforeAll } from 'vitest';
 import { engineSuite } from '../../acceptance/engine-suite.ts';
@@ -12,7 +12,7 @@ const disks = new Map<string, SimulatedDisk>();
 const clockwork = new EventOwner('clockwork', 2);
 let running = true;
 
-// The suite knows nothing of virtual time: it just goes by while the suite waits.
+// The suite is unaware of virtual time, so advance it in the background.
 beforeAll(() => {
   const { scheduler } = world;
   const tick = (): void => {

@@ -1,5 +1,3 @@
-/** Faults of one kind on one target, one beginning before the other has ended. */
-
 import { expect, test } from 'vitest';
 import { planOf } from '../plan/generate-plan.ts';
 import type { FaultPlan } from '../plan/seed-plan.ts';
@@ -8,7 +6,7 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 import type { SimulatedProcess } from './simulated-process.ts';
 import { TestWorld } from './test-world.ts';
 
-/** Notes what is asked of a node and of the network, with the time in milliseconds. */
+/** Records the injector's calls to the node and the network, with times in milliseconds. */
 function injectorFor(world: TestWorld): { readonly injector: FaultInjector; readonly told: string[] } {
   const told: string[] = [];
   const note = (what: string): void => {
@@ -52,7 +50,7 @@ test.each<[kind: string, fields: Twice, told: readonly string[]]>([
     ],
     ['10: n1 n2 3000', '20: n1 n2 7000', '40: n1 n2 7000', '60: n1 n2 0'],
   ],
-])('two %s that overlap: the end of one does not end the other', async (kind, [first, second], expected) => {
+])('overlapping %s faults end independently', async (kind, [first, second], expected) => {
   const world = new TestWorld();
   const { injector, told } = injectorFor(world);
   const target = kind === 'slow-link' ? {} : { node: 'n1' };
@@ -65,7 +63,7 @@ test.each<[kind: string, fields: Twice, told: readonly string[]]>([
   expect(told).toEqual(expected);
 });
 
-test('a client that is cut off twice is reached again after both', async () => {
+test('a client that is cut off twice reconnects after both faults end', async () => {
   const world = new TestWorld();
   const { injector } = injectorFor(world);
   const cut = { kind: 'client-cut', node: 'n1', direction: 'answers' } as const;
@@ -82,7 +80,7 @@ test('a client that is cut off twice is reached again after both', async () => {
   expect(reached).toEqual([true, false, false, true]);
 });
 
-test('a fault that waits for a new cluster map begins a while after it', async () => {
+test('a fault can start at a delay after a new cluster map', async () => {
   const world = new TestWorld();
   const { injector, told } = injectorFor(world);
   const full = { kind: 'disk-full', node: 'n1', forMs: 30, afterMapMs: 5 } as const;

@@ -1,4 +1,4 @@
-/** Does to the world what a plan says, when it says so, and sets everything right at the end of the faults. */
+/** Injects the faults of a plan at their scheduled times, and heals them at the end. */
 
 import { mapKeyOf } from '../../../src/core/bytes.ts';
 import type { MemoryLoss } from '../../checkers/history.ts';
@@ -9,17 +9,17 @@ import type { SimulatedNetwork } from './simulated-network.ts';
 import type { SimulatedProcess } from './simulated-process.ts';
 import { eventKind, type World } from './world.ts';
 
-/** A slow process gets this much time, and then waits for as long as the fault says. */
+/** How long a slow process runs between its pauses. */
 const slowTurnMicros = 10_000;
 
-/** How long a crash waits for a moment at which it hurts, and how often it looks. */
+/** How long a crash waits for a vulnerable moment, and how often it checks. */
 const aimMicros = 600_000;
 const aimStepMicros = 250;
 
 type CrashFault = Extract<FaultPlan, { readonly kind: 'crash' }>;
 
 export class FaultInjector {
-  /** What a replica forgot, for the checkers. */
+  /** The data losses so far, for the checkers. */
   readonly memoryLosses: MemoryLoss[] = [];
   injected = 0;
   readonly #world: World;
@@ -28,15 +28,15 @@ export class FaultInjector {
   readonly #owner = new EventOwner('faults', 0);
   readonly #clientBlocks = new Map<string, { requests: number; answers: number }>();
   readonly #linkBlocks = new Map<string, number>();
-  /** How strong each active fault of a kind on a target is. */
+  /** The strengths of the active faults, by kind and target. */
   readonly #active = new Map<string, number[]>();
-  /** Undoes each fault that lasts. */
+  /** The undo function of each active fault. */
   readonly #lasting = new Map<number, () => void>();
   readonly #copies = new Map<number, DiskCopy>();
   /** Faults that begin with the next cluster map. */
   #forNextMap: (() => void)[] = [];
   #healed = false;
-  /** Whether a damaged record that no other replica can repair is given up before the run ends. */
+  /** True if the run lasts long enough for an unrepairable corrupt record to be dropped. */
   #givesUpCorruption = false;
 
   constructor(world: World, network: SimulatedNetwork, processes: ReadonlyMap<string, SimulatedProcess>) {
@@ -45,7 +45,7 @@ export class FaultInjector {
     this.#processes = processes;
   }
 
-  /** Schedules all faults of the plan, its times counted from `startMicros`. */
+  /** Schedules the plan's faults relative to `startMicros`. */
   schedule(plan: SeedPlan, startMicros: number): void {
     this.#givesUpCorruption = plan.repair?.graceMs !== undefined;
     for (const fault of plan.faults) {
@@ -69,17 +69,16 @@ export class FaultInjector {
     }
   }
 
-  /** The first node has stored a new cluster map. */
+  /** Called when the first node stores a new cluster map. */
   mapChanged(): void {
     for (const begin of this.#forNextMap.splice(0)) begin();
   }
 
-  /** Whether messages between clients and the node get through. */
   clientsReach(node: string, direction: 'requests' | 'answers'): boolean {
     return (this.#clientBlocks.get(node)?.[direction] ?? 0) === 0;
   }
 
-  /** Ends all faults: links and disks work, clocks are right, processes run. */
+  /** Ends all faults, restoring links, disks, clocks and processes. */
   heal(): void {
     this.#healed = true;
     for (const id of [...this.#lasting.keys()].sort((a, b) => a - b)) this.#end(id);
@@ -93,10 +92,13 @@ export class FaultInjector {
       process.takesRarePaths = false;
       process.startNow();
     }
-    this.#tell('all faults are over');
+    this.#tell('all faults have ended');
   }
 
-  /** The only copy of a record stays damaged for half the grace of tombstones, which is longer than most runs. */
+  /**
+   * Returns a filter for the records that may be corrupted. A sole copy stays corrupt for half the grace period, which outlasts
+   * most runs.
+   */
   #mayRotOn(node: string): (engineKey: Uint8Array) => boolean {
     if (this.#givesUpCorruption) return () => true;
     const elsewhere = new Set<string>();
@@ -216,8 +218,8 @@ export class FaultInjector {
   }
 
   /**
-   * A node has come back empty, because its data were older than deletions that others had forgotten. False: they cannot
-   * have been, its disk was never put back.
+   * Records that a node quarantined its data because it predates collected tombstones. Returns false if that is impossible, because
+   * the disk was never rolled back.
    */
   quarantine(node: string): boolean {
     const wasPutBack = this.memoryLosses.some((loss) => loss.node === node && loss.lost === 'recent');
@@ -237,7 +239,7 @@ export class FaultInjector {
     if (fault.power) this.#lost(fault.node, 'unsynced');
   }
 
-  /** Crashes when the disk has something to lose, or when the time to wait for that is over. */
+  /** Crashes when the disk has data to lose, or at `untilMicros`. */
   #crashMidWrite(fault: CrashFault, untilMicros: number): void {
     if (this.#healed) return;
     const { scheduler } = this.#world;
@@ -266,7 +268,7 @@ export class FaultInjector {
     this.#lasts(fault.id, forMs, () => set(-1));
   }
 
-  /** Partitions overlap: a link is open again when the last of them has ended. */
+  /** Partitions can overlap, so a link reopens only when the last one ends. */
   #blockLink(from: string, to: string, change: 1 | -1): void {
     const name = `${from} ${to}`;
     const blocks = (this.#linkBlocks.get(name) ?? 0) + change;
@@ -274,7 +276,7 @@ export class FaultInjector {
     this.#network.block(from, to, blocks > 0);
   }
 
-  /** Faults of one kind on one target overlap: the strongest of those that last counts, and after the last of them `none`. */
+  /** Applies the strongest of the overlapping faults of one kind on one target, and `none` after the last one ends. */
   #strongest(
     fault: FaultPlan & { readonly forMs: number },
     target: string,
@@ -310,7 +312,7 @@ export class FaultInjector {
     });
   }
 
-  /** `undo` happens after `forMs`, or when all faults end. */
+  /** Runs `undo` after `forMs`, or when all faults end. */
   #lasts(id: number, forMs: number, undo: () => void): void {
     this.#lasting.set(id, undo);
     this.#at(this.#world.scheduler.nowMicros + forMs * 1000, () => this.#end(id));
@@ -331,7 +333,7 @@ export class FaultInjector {
 
   #process(node: string): SimulatedProcess {
     const process = this.#processes.get(node);
-    if (process === undefined) throw new Error(`the plan names ${node}, which is no node of it`);
+    if (process === undefined) throw new Error(`the plan names an unknown node ${node}`);
     return process;
   }
 

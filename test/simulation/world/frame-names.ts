@@ -1,4 +1,4 @@
-/** Says in a line what is in a frame, for the trace. Nothing here is used by a run that nobody reads. */
+/** Describes frames for the trace. This code runs only when tracing is enabled. */
 
 import { decodeMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { readRecordKey } from '../../../src/core/layout/record-key.ts';
@@ -21,19 +21,19 @@ import { textOfKey } from '../../workload/key-text.ts';
 
 export interface FrameName {
   readonly text: string;
-  /** `bucket/key` of all that the frame is about. */
+  /** The keys in the frame, as `bucket/key`. */
   readonly keys: readonly string[];
 }
 
-/** Calls and replies that a line names; the others are counted. */
+/** The most calls and replies to list in one line. The rest are only counted. */
 const shownMax = 12;
-/** Frames whose names are remembered, between their departure and their arrival. */
+/** The most descriptions to cache for frames in flight. */
 const namesMax = 4_096;
 
-/** The frames of one connection. */
+/** Describes the frames of one connection. */
 export class FrameNames {
   readonly #channel: PeerChannel;
-  /** What each call was about, because a reply does not say. */
+  /** The key of each call, because replies don't include it. */
   readonly #keyOfCall = new Map<number, string>();
   readonly #names = new Map<Uint8Array, FrameName>();
 
@@ -68,7 +68,7 @@ export class FrameNames {
         );
         return { text: `heartbeat probe: ${found.join(', ')}`, keys: [] };
       }
-      return { text: `heartbeat ${sequence} answered${responseTo(hello)}`, keys: [] };
+      return { text: `heartbeat ${sequence} acknowledged${responseTo(hello)}`, keys: [] };
     } catch {
       return { text: `${frame.byteLength} bytes that do not decode`, keys: [] };
     }
@@ -81,7 +81,7 @@ export class FrameNames {
       return { text, keys: [] };
     }
     const { deltas, wanted } = GossipResponse.decode(frame);
-    const text = `gossip answered: ${deltas?.members.length ?? 0} deltas, ${wanted?.members.length ?? 0} wanted`;
+    const text = `gossip response: ${deltas?.members.length ?? 0} deltas, ${wanted?.members.length ?? 0} wanted`;
     return { text, keys: [] };
   }
 
@@ -126,14 +126,14 @@ function nameOf(handshake: string, parts: readonly FrameName[]): FrameName {
 
 function responseTo(hello: { readonly accepted: boolean; readonly refusal: string } | undefined): string {
   if (hello === undefined) return '';
-  return hello.accepted ? ' hello accepted' : ` hello refused: ${hello.refusal}`;
+  return hello.accepted ? ' hello accepted' : ` hello rejected: ${hello.refusal}`;
 }
 
 const originNames: Readonly<Record<number, string>> = {
   [Origin.ORIGIN_HINT]: ' from a hint',
   [Origin.ORIGIN_READ_REPAIR]: ' as a repair',
-  [Origin.ORIGIN_RESTORE]: ' in place of a damaged record',
-  [Origin.ORIGIN_ANTI_ENTROPY]: ' by a comparison',
+  [Origin.ORIGIN_RESTORE]: ' to replace a corrupt record',
+  [Origin.ORIGIN_ANTI_ENTROPY]: ' by anti-entropy',
 };
 
 function verbOf(call: ReplicaCall['call']): string {
@@ -153,9 +153,9 @@ function verbOf(call: ReplicaCall['call']): string {
     case 'listLeaf':
       return `list leaves ${call.value.partition}/${call.value.leaves.join()}`;
     case 'endComparison':
-      return 'end comparison';
+      return 'end anti-entropy';
     case 'tellMap':
-      return `tell map ${decodeMap(call.value.map)?.number ?? '(asks)'}`;
+      return `send map ${decodeMap(call.value.map)?.number ?? '(request)'}`;
     case 'voteOnMap':
       return `${call.value.map === '' ? 'prepare' : 'accept'} map ${call.value.number}, ballot ${call.value.ballot}`;
     case 'readChange':
@@ -165,13 +165,13 @@ function verbOf(call: ReplicaCall['call']): string {
     case 'scanPartition':
       return `scan partition ${call.value.partition}`;
     case 'askOwner':
-      return ownerSteps[call.value.step] ?? 'ask owner';
+      return ownerSteps[call.value.step] ?? 'acceptor request';
     case 'leadKey': {
       const { operation } = call.value;
       return operation.length === 0 ? 'tend' : `lead ${Operation.decode(operation).op?.$case ?? 'nothing'}`;
     }
     case 'followChanges':
-      return `follow changes, step ${call.value.step}, behind ${call.value.position}`;
+      return `follow changes, step ${call.value.step}, after ${call.value.position}`;
     case undefined:
       return 'unknown call';
   }
@@ -215,7 +215,7 @@ function resultOf(reply: ReplicaReply['reply']): string {
     case 'leafEntries':
       return `${reply.value.entries.length} leaf entries`;
     case 'comparisonEnded':
-      return 'comparison ended';
+      return 'anti-entropy ended';
     case 'toldMap':
       return `map ${decodeMap(reply.value.map)?.number}`;
     case 'mapVote':
@@ -229,7 +229,7 @@ function resultOf(reply: ReplicaReply['reply']): string {
     case 'ownerAnswer':
       return reply.value.kind === OwnerAnswer_Kind.KIND_DONE
         ? 'done for'
-        : `owner says ${reply.value.kind} for`;
+        : `acceptor returns ${reply.value.kind} for`;
     case 'keyLed':
       return reply.value.led ? 'led' : `leader is ${reply.value.leader || 'not known'} for`;
     case 'followedChanges':

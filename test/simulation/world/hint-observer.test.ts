@@ -1,5 +1,3 @@
-/** Hints that are removed when their target holds what was in them, and others. */
-
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
@@ -27,7 +25,7 @@ function recordOf(counter: number): Uint8Array {
   return encodeRecord({ clock: [dot], versions: [deletion] }, crc32);
 }
 
-/** What is said when n1 removes a hint for n2 that has seen two writes. `held`: how many n2 has on stable storage. */
+/** Returns the violations when n1 removes a hint for n2 that covers two writes, of which n2 has synced `held`. */
 function removed(held: number | undefined, memoryLosses: readonly MemoryLoss[] = []): readonly string[] {
   let remove: (key: Uint8Array, value: Uint8Array) => void = () => {};
   const stored = held === undefined ? undefined : sealValue(crc32, engineKey, recordOf(held));
@@ -57,18 +55,18 @@ function removed(held: number | undefined, memoryLosses: readonly MemoryLoss[] =
   return observer.violations.map(({ message }) => message);
 }
 
-test('a target that holds what was in the hint, or what came after it', () => {
+test('accepts a target that holds the hinted write or a later one', () => {
   expect(removed(2)).toEqual([]);
   expect(removed(3)).toEqual([]);
 });
 
-test('a target that does not', () => {
+test('reports a target that lacks the hinted write', () => {
   const message = 'n1 removed its hint for n2 of b/k, and n2 does not hold 1/1/2 on stable storage';
   expect(removed(1)).toEqual([message]);
   expect(removed(undefined)).toEqual([message]);
 });
 
-test('a target that lost its disk is not looked at, and one that lost its power is', () => {
+test('exempts a target that lost its disk, but not one that lost power', () => {
   expect(removed(1, [{ node: 'n2', atMs: 5, lost: 'everything' }])).toEqual([]);
   expect(removed(1, [{ node: 'n2', atMs: 5, lost: 'unsynced' }])).toHaveLength(1);
 });

@@ -1,9 +1,9 @@
 /**
- * Sees every hint that a node removes from its disk: `hint-kept-until-confirmed` asks that its target then holds, on stable
- * storage, all that was in it. A hint that is dropped before shows in no other way where comparisons bring the replicas level.
+ * `hint-kept-until-confirmed`: when a node removes a hint, the target holds its contents on stable storage. Anti-entropy would
+ * otherwise hide a hint that was dropped too early.
  *
- * Not looked at where the grace is short, because hints grow too old and outdated there, which is for `acknowledged-not-lost`
- * to judge; nor where the target lost its disk, or its record has rotted.
+ * Not checked if the target lost its disk or its record is corrupt. Also not checked with a short grace period, where hints expire
+ * and `acknowledged-not-lost` applies instead.
  */
 
 import { crc32 } from 'node:zlib';
@@ -19,11 +19,10 @@ import type { SimulatedDisk } from './simulated-disk.ts';
 
 export interface HintObserverDependencies {
   readonly disks: ReadonlyMap<string, Pick<SimulatedDisk, 'onHintRemoved' | 'durableNow'>>;
-  /** Whether the node keeps the key now. A hint for one that keeps it no more may go. */
+  /** Returns true if the node is currently a replica of the key. Hints for former replicas may be dropped. */
   readonly isReplica: (node: string, bucket: string, key: string) => boolean;
-  /** The engine key of a record. */
   readonly engineKeyOf: (bucket: string, key: string) => Uint8Array;
-  /** Grows while the run goes on. */
+  /** Appended to during the run. */
   readonly memoryLosses: readonly MemoryLoss[];
   readonly nowMs: () => number;
 }
@@ -77,7 +76,7 @@ function knows(
   const isSame = (one: typeof dot): boolean => one.replica === dot.replica && one.epoch === dot.epoch;
   return (
     clock.some((entry) => isSame(entry) && entry.counter >= dot.counter) ||
-    // A closed entry stands for the earlier epochs of its replica, too.
+    // A compacted entry also covers the replica's earlier epochs.
     clock.some(
       (entry) => entry.counter === allWrites && entry.replica === dot.replica && entry.epoch > dot.epoch,
     ) ||

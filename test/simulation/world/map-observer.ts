@@ -1,9 +1,8 @@
 /**
- * Follows the cluster maps that nodes store, and knows from them who owns a key. Checks two promises:
+ * Tracks the cluster maps that nodes store, derives each key's replicas from them, and checks two guarantees:
  *
- * `one-map-a-number`: no two maps have one number.
- * `map-never-falls`: a node never stores or serves by an older map than it had, whatever becomes of its process. A node that lost its disk
- * begins anew.
+ * `one-map-a-number`: no two maps have the same version.
+ * `map-never-falls`: a node never stores or uses an older map than before, even after a crash, unless it lost its disk.
  */
 
 import { crc32 } from 'node:zlib';
@@ -26,7 +25,7 @@ import type { Violation } from '../../checkers/history.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 
 const hash64 = await loadHash64();
-/** N of every bucket in map 1. */
+/** The replication factor of every bucket in map 1. */
 const firstReplication = 3;
 const mapKey = Buffer.from(put(crc32, 'cluster-map', new Uint8Array(0)).key);
 
@@ -36,15 +35,15 @@ export interface MapObserverDependencies {
   readonly members: readonly string[];
   readonly partitions: number;
   readonly nowMs: () => number;
-  /** Told of every map that is newer than all before it. */
+  /** Called for each new latest map. */
   readonly onNewer: (map: Pick<ClusterMap, 'number' | 'change' | 'present'>) => void;
 }
 
-/** Who owns a key. */
+/** The replicas of a key. */
 export interface Owners {
-  /** By the newest map. */
+  /** The replicas in the newest map. */
   readonly homes: readonly string[];
-  /** Other nodes that own it by another arrangement that was in use, or was to be. */
+  /** Other replicas in earlier or planned placements. */
   readonly former: readonly string[];
   /** See `KeyHistory`. */
   readonly replicasLeast?: number;
@@ -54,15 +53,15 @@ export class MapObserver {
   readonly violations: Violation[] = [];
   readonly #deps: MapObserverDependencies;
   readonly #texts = new Map<number, string>();
-  /** The number of the newest map that each node has had. */
+  /** The newest map version that each node has had. */
   readonly #numbers = new Map<string, number>();
-  /** Every arrangement so far, once for each set of owners; the present one is `#present`. */
+  /** Every distinct placement so far. */
   readonly #arrangements = new Map<string, Owned>();
   readonly #placements = new Map<Owned, Map<string, Placement>>();
   #present: Owned;
-  /** Of the map before the newest one. */
+  /** The placement in the previous map. */
   #before: Owned;
-  /** While both sets of owners decide: the next one. */
+  /** The new placement, during a joint phase. */
   #next: Owned | undefined;
   #newest: ClusterMap | undefined;
 
@@ -82,7 +81,7 @@ export class MapObserver {
     }
   }
 
-  /** Of the newest map; with those that come or go. */
+  /** The members in the newest map, including joining and leaving nodes. */
   get members(): readonly string[] {
     return this.#newest === undefined ? this.#deps.members : membersOf(this.#newest).map(({ id }) => id);
   }
@@ -92,7 +91,7 @@ export class MapObserver {
     return this.#newest === undefined ? [] : membersOf(this.#newest);
   }
 
-  /** The nodes that own the keys now. */
+  /** The nodes that currently store partitions. */
   get owners(): readonly string[] {
     return this.#present.members.map(({ id }) => id);
   }
@@ -101,7 +100,7 @@ export class MapObserver {
     return this.#newest?.number ?? 1;
   }
 
-  /** Whether a change of the members is under way. */
+  /** True during a membership change. */
   get isChanging(): boolean {
     return this.#newest?.change !== undefined;
   }
@@ -118,14 +117,14 @@ export class MapObserver {
     return { homes: replicas, former, ...(!isSame && { replicasLeast: least }) };
   }
 
-  /** The sets of nodes among each of which a request needs its level. `undefined`: it was placed by an older map than the newest. */
+  /** Returns the replica sets that must each meet a request's level, or `undefined` if the request used an outdated map. */
   groupsOf(recordKey: Uint8Array, mapNumber: number): readonly (readonly string[])[] | undefined {
     if (mapNumber !== this.number) return undefined;
     const present = this.#replicasIn(this.#present, recordKey);
     return this.#next === undefined ? [present] : [present, this.#replicasIn(this.#next, recordKey)];
   }
 
-  /** The nodes that decide about a key since the newest map, if other ones did before. Empty: the same nodes do. */
+  /** Returns the key's replicas if the newest map changed them, and nothing otherwise. */
   newOwnersOf(recordKey: Uint8Array): readonly string[] {
     if (this.#before === this.#present) return [];
     const before = this.#replicasIn(this.#before, recordKey);
@@ -134,12 +133,12 @@ export class MapObserver {
     return isSame ? [] : replicas;
   }
 
-  /** A life of a node serves by this map. 0: it runs the last release, which knows no maps, and serves by its file as map 1 does. */
+  /** Records that a process uses this map. Zero means a release without maps, whose configuration is equivalent to map 1. */
   serves(node: string, number: number): void {
-    this.#has(node, Math.max(number, 1), 'serves by');
+    this.#has(node, Math.max(number, 1), 'uses');
   }
 
-  /** A life of a node has ended, and served by this map. Perhaps it had stored a newer one. */
+  /** Records the map that a process was using when it ended. It may have stored a newer one. */
   served(node: string, number: number): void {
     this.#numbers.set(node, Math.max(number, this.#numbers.get(node) ?? 0));
   }
@@ -148,15 +147,18 @@ export class MapObserver {
     const payload = openValue(crc32, mapKey, sealed);
     const map = payload === undefined ? undefined : decodeMap(new TextDecoder().decode(payload));
     if (map === undefined) {
-      this.#violate('one-map-a-number', `${node} has stored what is no cluster map`);
+      this.#violate('one-map-a-number', `${node} stored an invalid cluster map`);
       return;
     }
     const text = encodeMap(map);
     const before = this.#texts.get(map.number);
     if (before !== undefined && before !== text)
-      this.#violate('one-map-a-number', `${node} has another map ${map.number}: ${text}, and not ${before}`);
+      this.#violate(
+        'one-map-a-number',
+        `${node} has a conflicting map ${map.number}: ${text} instead of ${before}`,
+      );
     this.#texts.set(map.number, text);
-    // A write that has failed may be there all the same, until the power is lost.
+    // An unsynced write may be visible until a power failure, even if it failed.
     if (isSynced) this.#has(node, map.number, 'has stored');
     if (map.number <= this.number) return;
     this.#newest = map;
@@ -200,13 +202,13 @@ export class MapObserver {
   }
 }
 
-/** All of an arrangement that decides who owns what. */
+/** The inputs that determine a placement. */
 interface Owned {
   readonly members: ConstructorParameters<typeof Placement>[0]['members'];
   readonly buckets: readonly Pick<Arrangement['buckets'][number], 'name' | 'replication'>[];
 }
 
-/** Placements are the same in all runs with the same members. */
+/** A cache shared by all runs, because placement is deterministic. */
 const placements = new Map<string, Placement>();
 
 function placementOf({ members, buckets }: Owned, bucket: string, partitions: number): Placement {

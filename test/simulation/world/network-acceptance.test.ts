@@ -1,4 +1,4 @@
-/** The simulated network does what every network does, with the real links and servers on top of it. */
+/** Runs the network acceptance suite on the simulated network, with the real links and servers. */
 
 import { describe } from 'vitest';
 import type { NetworkHarness } from '../../acceptance/network/network-bed.ts';
@@ -14,7 +14,7 @@ const host = '127.0.0.1';
 
 describe.each([
   ['calm', calmNetwork],
-  // The suite has calls that wait 100 ms.
+  // Some calls in the suite time out after 100 ms.
   ['rough', { ...roughNetwork, spikeMicros: 10_000, retransmitMicros: 8_000 }],
 ] as const)('weather: %s', (name, weather) => {
   networkSuite(`simulated, ${name}`, async () => open(weather));

@@ -1,4 +1,4 @@
-/** The program that a simulated process runs: this checkout's node, or that of an earlier release, over the same simulated machine. */
+/** The code that a simulated process runs: this checkout or an earlier release. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,11 +14,11 @@ export interface NodeProgram {
   readonly startNode: typeof Node.start;
   readonly clientPortOpener: typeof clientPortOpener;
   readonly parseConfig: typeof parseConfig;
-  /** Knobs that a configuration may set. */
+  /** The tuning settings that this release accepts. */
   readonly knobs: ReadonlySet<string>;
 }
 
-/** What a node runs in each of its lives, from 1. */
+/** Selects the program for each start of a node. `life` counts from 1. */
 export type ProgramOf = (node: string, life: number) => NodeProgram;
 
 export const thisRelease: NodeProgram = {
@@ -29,7 +29,7 @@ export const thisRelease: NodeProgram = {
   knobs: new Set(knobs().map(({ path }) => path)),
 };
 
-/** By commit. */
+/** Indexed by commit. */
 const loaded = new Map<string, Promise<NodeProgram>>();
 
 /** Loads a released commit from the git history. Rejects if the history doesn't have the commit. */
@@ -39,11 +39,10 @@ export function releasedProgram(commit: string): Promise<NodeProgram> {
   return program;
 }
 
-/** What this module needs of the sources of a release. */
 async function load(commit: string): Promise<NodeProgram> {
   const checkout = await checkoutOfRelease(commit);
   const isInFolder = existsSync(join(checkout, 'src/node/node.ts'));
-  // The types of the two releases differ in what a simulated machine does not notice.
+  // The releases' types differ only in ways that don't affect the simulation.
   const module = async (path: string): Promise<Record<string, never>> =>
     (await import(pathToFileURL(join(checkout, path)).href)) as Record<string, never>;
   const [node, port, config, schema, engine, network] = await Promise.all([
@@ -68,7 +67,7 @@ async function load(commit: string): Promise<NodeProgram> {
 
 type ErrorClass = abstract new (...args: never) => Error;
 
-/** The errors of the simulated disk and network are those of this checkout: the release has to know them for its own. */
+/** Makes the release recognize errors from the simulated disk and network, which use this checkout's classes. */
 function tellByName(errorClass: ErrorClass): void {
   const { name } = errorClass;
   Object.defineProperty(errorClass, Symbol.hasInstance, {

@@ -1,6 +1,6 @@
 /**
- * A person who changes the members of the cluster as a plan says: asks any member, and tries again what did not succeed. Everything goes
- * through the port for clients, as `kindred cluster` does it.
+ * A simulated operator who makes the planned membership changes through any member and retries failures. It uses the client API, as
+ * `kindred cluster` does.
  */
 
 import type { Env } from '../../../src/env/env.ts';
@@ -18,9 +18,9 @@ import type { ClientConnection } from './client-connection.ts';
 export interface OperatorDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly random: SeededRandom;
-  /** One to each member. The list follows the members. */
+  /** One per member, updated as the membership changes. */
   readonly connections: readonly ClientConnection[];
-  /** Starts a node that is to join. */
+  /** Starts a joining node. */
   readonly turnOn: (node: string) => void;
   readonly tell: (text: string) => void;
 }
@@ -31,8 +31,8 @@ const pauseMs = { least: 200, most: 900 };
 type Progress = 'to-do' | 'under-way' | 'reached';
 
 export class Operator {
-  /** Why it is not done yet, as the cluster has said it last. */
-  problem = 'it has not begun';
+  /** The last reported reason why the action is unfinished. */
+  problem = 'it has not started';
   isDone = false;
   #waitsFor: readonly string[] = [];
   readonly #plan: OperatorPlan;
@@ -43,7 +43,7 @@ export class Operator {
     this.#deps = dependencies;
   }
 
-  /** Resolves when all is done. `startMs`: the acts' times count from then. */
+  /** Runs all actions, whose times are relative to `startMs`. */
   async run(startMs: number): Promise<void> {
     for (const act of this.#plan.acts) {
       await this.#pause(startMs + act.atMs - this.#nowMs);
@@ -78,7 +78,7 @@ export class Operator {
     return status;
   }
 
-  /** True: nothing more is to be done for it. */
+  /** Returns true if the action is finished. */
   async #attempt(act: OperatorAct, name: string): Promise<boolean> {
     const connection = this.#connection;
     switch (act.kind) {
@@ -109,16 +109,16 @@ export class Operator {
         if (act.kind === 'replace') this.#deps.turnOn(act.by);
         const planned = await connection.planChange(wishOf(act), { timeoutMs });
         if (this.#hasFailed(`plan to ${name}`, planned) || planned.kind === 'failed') {
-          // The change that is under way may wait for the lost node.
+          // The change in progress may be waiting for the lost node.
           if (act.kind === 'replace' && act.lost && this.#waitsFor.includes(`${act.node} cannot be reached`))
             this.#hasFailed(
-              'end that without it',
+              'finish the change without the lost node',
               await connection.abortChange({ lost: [act.node] }, { timeoutMs }),
             );
           return false;
         }
         const planId = planned.response.plan?.id ?? '';
-        // Perhaps on another node: members tell each other of their plans.
+        // Sometimes apply the plan through another node, because members share their plans.
         const by = this.#deps.random.percent(70) ? connection : this.#connection;
         this.#hasFailed(name, await by.applyChange({ planId }, { timeoutMs }));
         return false;
@@ -212,9 +212,9 @@ function progressOf(act: OperatorAct, { members, change }: ClusterStatus): Progr
 function textOf(act: OperatorAct): string {
   switch (act.kind) {
     case 'replace':
-      return `replace ${act.node} by ${act.by}${act.lost ? ', which is lost' : ''}`;
+      return `replace ${act.node} with ${act.by}${act.lost ? ', which is lost' : ''}`;
     case 'weight':
-      return `weigh ${act.node} ${act.weight}`;
+      return `set the weight of ${act.node} to ${act.weight}`;
     case 'create-bucket':
       return `create bucket ${act.name}`;
     case 'copies':

@@ -1,7 +1,4 @@
-/**
- * A connection between two simulated hosts: two ends (`simulated-stream.ts`), each with its own process, and the links that
- * what they send travels on.
- */
+/** A connection between two simulated hosts, made of two ends (`simulated-stream.ts`) and a link in each direction. */
 
 import type { PeerChannel } from '../../../src/env/network.ts';
 import type { EventOwner, SimulatedEvent } from '../kernel/scheduler.ts';
@@ -10,19 +7,17 @@ import type { SimulatedLink } from './simulated-link.ts';
 import { StreamEnd } from './simulated-stream.ts';
 import { eventKind, type World } from './world.ts';
 
-/** What connections need of their network. */
 export interface ConnectionContext {
   readonly world: World;
-  /** Of what happens on the wire, whoever lives. */
+  /** The owner of network events, which outlive processes. */
   readonly wire: EventOwner;
-  /** Counts frames, so that a trace can tell them apart. */
+  /** Returns a unique frame number for the trace. */
   readonly nextMessage: () => number;
-  /** Whether there is a machine that could answer. */
+  /** Returns true if the host has power. */
   readonly isUp: (host: string) => boolean;
   readonly over: (connection: SimulatedConnection) => void;
 }
 
-/** Two ends, and what both know. */
 export class SimulatedConnection {
   readonly channel: PeerChannel;
   readonly port: number;
@@ -30,9 +25,8 @@ export class SimulatedConnection {
   readonly accepting: StreamEnd;
   readonly context: ConnectionContext;
   readonly names: FrameNames | undefined;
-  /** Both directions carry. */
   established = false;
-  /** When it was last cut off from open links. */
+  /** When the link last became blocked. */
   blockedAtMicros = 0;
 
   constructor(
@@ -69,14 +63,14 @@ export class SimulatedConnection {
     return this.dialling.link.blocked || this.accepting.link.blocked;
   }
 
-  /** Both ends hear of it, each in its own time, after some of what was under way to it. */
+  /** Breaks the connection. Each end notices at its own time, after receiving some of the data in flight. */
   cut(message: string): void {
-    // A packet that asks for a connection is simply sent again.
+    // A connection attempt is simply retransmitted.
     if (!this.established) return;
     for (const end of this.ends) end.breakPipe(message);
   }
 
-  /** A listener takes the connection in: the pipes carry from now on. */
+  /** Establishes the connection when a listener accepts it. */
   accept(owner: EventOwner, task: () => void): void {
     this.accepting.owner = owner;
     this.established = true;

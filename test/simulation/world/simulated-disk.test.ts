@@ -1,5 +1,3 @@
-/** What a simulated disk promises over crashes, and each way in which it fails. */
-
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -10,7 +8,7 @@ import { EventOwner } from '../kernel/scheduler.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { calmDisk, TestWorld } from './test-world.ts';
 
-/** A disk, and the process that has it open. */
+/** A disk and the process that has it open. */
 class Machine {
   readonly world: TestWorld;
   readonly disk: SimulatedDisk;
@@ -57,7 +55,7 @@ class Machine {
 
 const seeds = Array.from({ length: 40 }, (_, index) => index + 1);
 
-test('the death of the process takes nothing that was answered, synced or not', async () => {
+test('a process crash keeps all completed writes, synced or not', async () => {
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
     await machine.write('a', '1', false);
@@ -69,7 +67,7 @@ test('the death of the process takes nothing that was answered, synced or not', 
   }
 });
 
-test('a power failure takes what no sync has covered: any end of it, and nothing else', async () => {
+test('a power failure loses only a suffix of the unsynced writes', async () => {
   const outcomes = new Set<string>();
   let torn = 0;
   for (const seed of seeds) {
@@ -83,7 +81,7 @@ test('a power failure takes what no sync has covered: any end of it, and nothing
     expect([machine.read('a'), machine.read('b')]).toEqual(['1', '1']);
     outcomes.add(`${machine.read('c')} ${machine.read('d')}`);
     if (machine.engine.tailDropped) torn++;
-    // What is there after a power failure is on the disk.
+    // Whatever survives a power failure is durable.
     const before = `${machine.read('c')} ${machine.read('d')}`;
     await machine.restart(true);
     expect(`${machine.read('c')} ${machine.read('d')}`).toBe(before);
@@ -94,7 +92,7 @@ test('a power failure takes what no sync has covered: any end of it, and nothing
   expect(torn).toBeLessThan(35);
 });
 
-test('an overwritten or deleted value that was not synced comes back with the power', async () => {
+test('a power failure can undo an unsynced overwrite or delete', async () => {
   const outcomes = new Set<string | undefined>();
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
@@ -108,7 +106,7 @@ test('an overwritten or deleted value that was not synced comes back with the po
   expect([...outcomes].sort()).toEqual(['new', 'old', undefined]);
 });
 
-test('a flush, and the B-tree at every write, leave nothing to lose', async () => {
+test('flushed writes and B-tree writes are durable', async () => {
   for (const seed of seeds) {
     const flushed = await new Machine(seed).start();
     await flushed.write('a', '1', false);
@@ -123,7 +121,7 @@ test('a flush, and the B-tree at every write, leave nothing to lose', async () =
   }
 });
 
-test('what was dirty for half a minute is written back by the machine itself', async () => {
+test('the operating system writes back dirty data after 30 seconds', async () => {
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
     await machine.write('a', '1', false);
@@ -134,31 +132,28 @@ test('what was dirty for half a minute is written back by the machine itself', a
   }
 });
 
-test.each([false, true])(
-  'a batch that was under way is there as a whole or not at all (power %s)',
-  async (power) => {
-    const outcomes = new Set<string>();
-    for (const seed of seeds) {
-      const machine = await new Machine(seed).start();
-      let settled = false;
-      const settle = (): void => {
-        settled = true;
-      };
-      for (const batch of ['1', '2']) {
-        machine.engine.write([put('a', batch), put('b', batch)], { sync: true }).then(settle, settle);
-      }
-      machine.crash(power);
-      await machine.world.pass(100);
-      expect(settled).toBe(false);
-      await machine.start();
-      expect(machine.read('a')).toBe(machine.read('b'));
-      outcomes.add(String(machine.read('a')));
+test.each([false, true])('a batch in flight is atomic (power %s)', async (power) => {
+  const outcomes = new Set<string>();
+  for (const seed of seeds) {
+    const machine = await new Machine(seed).start();
+    let settled = false;
+    const settle = (): void => {
+      settled = true;
+    };
+    for (const batch of ['1', '2']) {
+      machine.engine.write([put('a', batch), put('b', batch)], { sync: true }).then(settle, settle);
     }
-    expect([...outcomes].sort()).toEqual(['1', '2', 'undefined']);
-  },
-);
+    machine.crash(power);
+    await machine.world.pass(100);
+    expect(settled).toBe(false);
+    await machine.start();
+    expect(machine.read('a')).toBe(machine.read('b'));
+    outcomes.add(String(machine.read('a')));
+  }
+  expect([...outcomes].sort()).toEqual(['1', '2', 'undefined']);
+});
 
-test('a write takes time, and a read may show it before its writer is told, never long before', async () => {
+test('a read may see a write only shortly before the write completes', async () => {
   let early = 0;
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
@@ -168,7 +163,7 @@ test('a write takes time, and a read may show it before its writer is told, neve
     });
     expect(machine.read('a')).toBeUndefined();
     await machine.world.scheduler.run(() => machine.read('a') !== undefined);
-    // Of the same moment, or up to 50 µs later.
+    // The write completes at most 50 µs later.
     if (!resolved) early++;
     await machine.world.pass(1);
     expect(resolved).toBe(true);
@@ -176,7 +171,7 @@ test('a write takes time, and a read may show it before its writer is told, neve
   expect(early).toBeGreaterThan(5);
 });
 
-test('a write that was done and not answered is neither done again nor undone', async () => {
+test('a write that was performed but not acknowledged is neither repeated nor undone', async () => {
   let met = 0;
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
@@ -197,7 +192,7 @@ test('a write that was done and not answered is neither done again nor undone', 
   expect(met).toBeGreaterThan(5);
 });
 
-test('a store that is open is locked, until its process is gone', async () => {
+test('an open store is locked until its process exits', async () => {
   const machine = await new Machine(1).start();
   const other = new EventOwner('other', 99);
   const rejected = machine.world.outcome(machine.disk.engineFor(other)({ kind: 'lsm', path: 'n1' }));
@@ -207,7 +202,7 @@ test('a store that is open is locked, until its process is gone', async () => {
   expect(machine.disk.isOpen).toBe(true);
 });
 
-test('a store that is being opened is locked too, and the opening of a process that dies never ends', async () => {
+test('a store is locked while it opens, and a dead process never finishes opening it', async () => {
   const machine = new Machine(1);
   const owner = new EventOwner('n1', 65);
   let opened = false;
@@ -224,14 +219,14 @@ test('a store that is being opened is locked too, and the opening of a process t
   expect(opened).toBe(false);
 });
 
-test('the files of another engine are refused', async () => {
+test('rejects the files of another engine', async () => {
   const machine = await new Machine(1).start();
   await machine.world.outcome(machine.engine.close());
   const other = machine.disk.engineFor(new EventOwner('other', 99))({ kind: 'btree', path: 'n1' });
   await expect(machine.world.outcome(other)).rejects.toMatchObject({ code: 'other-engine' });
 });
 
-test.each([true, false, undefined])('a write fails with its batch applied: %s', async (applied) => {
+test.each([true, false, undefined])('a failed write may be applied: %s', async (applied) => {
   const found = new Set<string | undefined>();
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
@@ -256,7 +251,7 @@ test.each([true, false, undefined])('a write fails with its batch applied: %s', 
   expect([...found].sort()).toEqual(expected);
 });
 
-test('a full disk refuses writes, and perhaps to be opened, until there is room', async () => {
+test('a full disk rejects writes and some opens until space is freed', async () => {
   let rejected = 0;
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
@@ -276,7 +271,7 @@ test('a full disk refuses writes, and perhaps to be opened, until there is room'
   expect(rejected).toBeLessThan(35);
 });
 
-test('reads fail as often as they shall, and nothing else does', async () => {
+test('read errors occur at the configured rate and affect only reads', async () => {
   const machine = await new Machine(5).start();
   await machine.write('a', '1', true);
   const failures = async (): Promise<number> => {
@@ -303,7 +298,7 @@ test('reads fail as often as they shall, and nothing else does', async () => {
   expect(await failures()).toBe(0);
 });
 
-test('rotten bits hit as many records as asked for, and every one is found out', async () => {
+test('corrupts the requested number of records, all detectably', async () => {
   const machine = await new Machine(5).start();
   const batch = Array.from({ length: 10 }, (_, i) =>
     sealed(keyPrefix.record, `..default\0k${i}`, `value ${i}`),
@@ -327,7 +322,7 @@ test('rotten bits hit as many records as asked for, and every one is found out',
   expect(machine.disk.flipBits(100).length).toBe(10);
 });
 
-test('a disk is wiped, copied, and replaced by the copy', async () => {
+test('wipes, copies and restores a disk', async () => {
   const machine = await new Machine(1).start();
   await machine.write('a', 'old', true);
   const copy = machine.disk.copy();
@@ -347,7 +342,7 @@ test('a disk is wiped, copied, and replaced by the copy', async () => {
   expect(machine.read('a')).toBe('old');
 });
 
-test('a directory keeps the marks that were made in it, and a copy of it has others', async () => {
+test('marker files persist, but differ in a copy', async () => {
   const machine = await new Machine(1).start();
   const { mark } = machine.engine;
   expect(mark?.found).toEqual([]);
@@ -368,7 +363,7 @@ test('a directory keeps the marks that were made in it, and a copy of it has oth
   expect([made, next]).not.toContain(machine.engine.mark?.found[0]);
 });
 
-test('a slow disk takes so many times as long', async () => {
+test('a slow disk multiplies the latency', async () => {
   const spent = async (factor: number): Promise<number> => {
     const machine = await new Machine(9).start();
     machine.disk.slow(factor);
@@ -386,7 +381,7 @@ test('a slow disk takes so many times as long', async () => {
   expect(await spent(100)).toBeGreaterThan(usual * 90);
 });
 
-test('whoever listens hears of every put when a restart would find it', async () => {
+test('notifies listeners of every put once it would survive a restart', async () => {
   const machine = await new Machine(1, 'lsm', true).start();
   const heard: string[] = [];
   machine.disk.onStored((key, value, _before, isSynced) =>
@@ -400,7 +395,7 @@ test('whoever listens hears of every put when a restart would find it', async ()
   expect(machine.world.entries.map((entry) => entry.kind)).toEqual(Array(7).fill('disk'));
 });
 
-test('the trace tells when a write begins and ends, what took so long, and every key of its batch', async () => {
+test('traces the start, end, delay and keys of a write', async () => {
   const world = new TestWorld(3, { traced: true });
   const weather = { ...calmDisk, stallPercent: 100, stallMicros: 150_000 };
   const disk = new SimulatedDisk(world, { node: 'n1', weather });
@@ -419,7 +414,7 @@ test('the trace tells when a write begins and ends, what took so long, and every
   for (const entry of [begin, end]) expect(entry?.keys).toEqual(keys.map((_, index) => `default/k${index}`));
 });
 
-test('one seed gives one hash, another another', async () => {
+test('the seed determines the hash', async () => {
   const run = async (seed: number): Promise<string> => {
     const machine = await new Machine(seed).start();
     for (let i = 0; i < 20; i++) {
@@ -441,7 +436,7 @@ type Step =
   | 'kill during writes'
   | 'lose power during writes';
 
-test('whatever happens, exactly a beginning of the batches survives, with all that was promised', async () => {
+test('after any sequence of failures, a prefix of the batches survives, including all durable ones', async () => {
   const step = fc.constantFrom<Step>(
     ...(['write', 'write', 'write', 'synced write', 'flush', 'kill', 'lose power'] as const),
     ...(['kill during writes', 'lose power during writes'] as const),
@@ -449,7 +444,7 @@ test('whatever happens, exactly a beginning of the batches survives, with all th
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 30 }), fc.nat(), async (steps, seed) => {
       const machine = await new Machine(seed).start();
-      /** All batches that are there, in order; so many of them answered, so many of them synced. */
+      /** The surviving batches, in order. */
       let batches: { readonly id: number; readonly operations: EngineOperation[] }[] = [];
       let responded = 0;
       let synced = 0;

@@ -1,7 +1,7 @@
 /**
- * The disk of one simulated node. Each life of its process opens an engine on it (`simulated-engine.ts`); what they wrote
- * outlives them as far as was promised. What was not promised is drawn at a crash: a batch that was under way is there as a
- * whole or not at all, and after a power failure any beginning of the batches that no sync covered.
+ * The disk of one simulated node. Each process opens its own engine on it (`simulated-engine.ts`). A crash randomly decides what
+ * happens to data that isn't guaranteed: a batch in flight is either fully applied or lost, and a power failure keeps any prefix of
+ * the unsynced batches.
  */
 
 import { crc32 } from 'node:zlib';
@@ -34,7 +34,6 @@ export interface SimulatedDiskOptions {
   readonly weather: DiskWeather;
 }
 
-/** A record as it lies on the disk. */
 export interface StoredRecordNow {
   readonly partition: number;
   readonly recordKey: Uint8Array;
@@ -42,16 +41,16 @@ export interface StoredRecordNow {
   readonly record: Uint8Array | undefined;
 }
 
-/** First bytes of engine keys: src/storage/stores/{identity,record,hint}-store.ts. */
+/** The first byte of each kind of engine key. See src/storage/stores/{identity,record,hint}-store.ts. */
 export const keyPrefix = { identity: 0x00, record: 0x01, hint: 0x02, hintOrder: 0x03 } as const;
 
 const recordHeaderLength = 3;
-/** Operations of a batch that a line of the trace names; the others are counted. */
+/** The most operations to list in one trace line. The rest are only counted. */
 const shownMax = 12;
 /** The longest that one write or sync takes. */
 const taskMicrosMax = 3_000_000;
 
-/** `before`: the record that was there under the key of a record. `isSynced`: a loss of power does not undo the write. */
+/** `before` is the previous record, for record keys. `isSynced` is true if the write survives a power failure. */
 export type StoredListener = (
   key: Uint8Array,
   value: Uint8Array,
@@ -70,18 +69,17 @@ export class SimulatedDisk {
   readonly #hintListeners: ((key: Uint8Array, value: Uint8Array) => void)[] = [];
   readonly #copiedListeners: ((copy: DiskCopy) => void)[] = [];
   readonly #replacedListeners: ((copy: DiskCopy | undefined) => void)[] = [];
-  /** The engine that is open, or is being opened. */
+  /** The engine that is open or opening. */
   #holder: { readonly owner: EventOwner; engine: SimulatedEngine | undefined } | undefined;
-  /** Of the files that are there; any kind may be opened on an empty disk. */
+  /** The engine that created the files. Any engine can open an empty disk. */
   #kind: EngineKind | undefined;
   #tailDropped = false;
   #slowFactor = 1;
   #full = false;
   #marksMade = 0;
-  /** What a process has begun to do with the marks. */
+  /** A marker file operation in progress. */
   #marking: (() => void) | undefined;
   #failReadsPercent = 0;
-  /** How often it has stalled. */
   #stalls = 0;
   #failNext: { readonly applied: boolean | undefined } | undefined;
 
@@ -92,15 +90,12 @@ export class SimulatedDisk {
     this.#random = world.randomFor(`disk ${options.node}`);
   }
 
-  /** What a life of the process opens its store with. */
+  /** Returns the function with which one process opens its store. */
   engineFor(owner: EventOwner): OpenEngine {
     return (options) => this.#open(options, owner);
   }
 
-  /**
-   * The process is gone, or with `power` the machine. Its engine becomes inert. Halt the owner first: this only decides
-   * what is on the disk.
-   */
+  /** Decides what remains on the disk after a process crash or a power failure, and disables the engine. Halt the owner first. */
   crash(power: boolean): void {
     const tasks = this.#holder?.engine?.die() ?? [];
     this.#holder = undefined;
@@ -111,57 +106,57 @@ export class SimulatedDisk {
     else {
       const applied = this.#random.below(writes.length + 1);
       for (let i = 0; i < applied; i++) this.#apply((writes[i] as WriteTask).operations);
-      // The last append may have been cut in the middle.
+      // The last append may be torn.
       if (applied < writes.length && this.#random.percent(15)) this.#tearTail();
     }
     this.#note(power ? 'lost power' : 'lost its process', tasks);
   }
 
-  /** An empty disk takes the place of this one. No process may have it open. */
+  /** Empties the disk, which must not be open. */
   wipe(): void {
     this.#replace();
   }
 
-  /** What a copy of the files would hold now, unsynced batches too. */
+  /** Returns a copy of the files, including unsynced batches. */
   copy(): DiskCopy {
     const copy = this.#state.copy();
     for (const listener of this.#copiedListeners) listener(copy);
     return copy;
   }
 
-  /** A disk with this content takes the place of this one. No process may have it open. */
+  /** Replaces the contents of the disk, which must not be open. */
   restore(copy: DiskCopy, options: { readonly keepsMarks: boolean } = { keepsMarks: false }): void {
     this.#replace(copy, options.keepsMarks);
   }
 
-  /** The next write fails with `io-error`. `applied`: its batch is there nevertheless; drawn when it is not given. */
+  /** Makes the next write fail with `io-error`. `applied` says whether its batch is stored anyway, and is random by default. */
   failNextWrite(applied?: boolean): void {
     this.#failNext = { applied };
   }
 
-  /** A failure that was to come does not. */
+  /** Cancels `failNextWrite`. */
   forgetFailure(): void {
     this.#failNext = undefined;
   }
 
-  /** So many in a hundred reads of a key fail with `io-error`; 0: none. */
+  /** Makes this percentage of reads fail with `io-error`. */
   failReads(percent: number): void {
     this.#failReadsPercent = percent;
   }
 
-  /** While full, writes fail with `disk-full`, and some attempts to open it. */
+  /** While the disk is full, all writes and some opens fail with `disk-full`. */
   setFull(full: boolean): void {
     this.#full = full;
   }
 
-  /** Everything takes so many times as long; 1 is the usual. */
+  /** Multiplies all latencies by `factor`. */
   slow(factor: number): void {
     this.#slowFactor = factor;
   }
 
   /**
-   * Flips one bit in the values of up to so many records (or hints), and returns their keys, as `bucket/key`. Spares the engine keys
-   * for which `mayRot` is false.
+   * Flips one bit in each of up to the given number of records or hints, skipping those that `mayRot` excludes. Returns their keys
+   * as `bucket/key`.
    */
   flipBits(
     records: number,
@@ -178,41 +173,37 @@ export class SimulatedDisk {
       const at = this.#random.below(value.length);
       value[at] = (value[at] as number) ^ (1 << this.#random.below(8));
       this.#state.replaceValue(entry, value);
-      this.#trace(() => `a bit of ${nameOf(entry.key)} rotted`, [entry.key]);
+      this.#trace(() => `flipped a bit in ${nameOf(entry.key)}`, [entry.key]);
       flipped.push(...concernedBy(entry.key));
     }
     return flipped;
   }
 
-  /**
-   * Calls `listener` with every engine key and value that is put, at the moment from which a restart of the process would
-   * find it.
-   */
+  /** Calls `listener` for every put, as soon as it would survive a process restart. */
   onStored(listener: StoredListener): void {
     this.#storedListeners.push(listener);
   }
 
-  /** Calls `listener` with every record that is deleted, as `onStored` does with what is put. */
+  /** Like `onStored`, but for deleted records. */
   onRecordRemoved(listener: (key: Uint8Array, value: Uint8Array) => void): void {
     this.#removedListeners.push(listener);
   }
 
-  /** The same with hints. */
+  /** Like `onStored`, but for deleted hints. */
   onHintRemoved(listener: (key: Uint8Array, value: Uint8Array) => void): void {
     this.#hintListeners.push(listener);
   }
 
-  /** Calls `listener` with every copy that is made. */
   onCopied(listener: (copy: DiskCopy) => void): void {
     this.#copiedListeners.push(listener);
   }
 
-  /** Calls `listener` when another disk takes the place of this one: with the copy that is on it, or empty. */
+  /** Calls `listener` when the disk is restored from a copy or wiped. */
   onReplaced(listener: (copy: DiskCopy | undefined) => void): void {
     this.#replacedListeners.push(listener);
   }
 
-  /** All records there are, in the order of their keys. */
+  /** Returns all records in key order. */
   recordsNow(): StoredRecordNow[] {
     const range = this.#state.range(Uint8Array.of(keyPrefix.record), Uint8Array.of(keyPrefix.record + 1));
     return range.map(({ key, value }) => ({
@@ -222,33 +213,32 @@ export class SimulatedDisk {
     }));
   }
 
-  /** The value under an engine key that a restart of the process would find. */
+  /** Returns the value that would survive a process restart. */
   entryNow(key: Uint8Array): Uint8Array | undefined {
     return this.#state.get(key)?.value;
   }
 
-  /** The value under an engine key that a loss of power would leave now, whatever else it took. */
+  /** Returns the value that is certain to survive a power failure. */
   durableNow(key: Uint8Array): Uint8Array | undefined {
     this.#state.writeBack(this.#world.scheduler.nowMicros);
     return this.#state.durable(key)?.value;
   }
 
-  /** Entries under a prefix of engine keys, in order, as they are stored. */
+  /** Returns the raw entries with a key prefix, in order. */
   entriesNow(prefix: number): { readonly key: Uint8Array; readonly value: Uint8Array }[] {
     return this.#state.range(Uint8Array.of(prefix), Uint8Array.of(prefix + 1));
   }
 
-  /** Whether a process has it open. */
   get isOpen(): boolean {
     return this.#holder !== undefined;
   }
 
-  /** Whether a write is on its way, so that a crash now decides what becomes of it. */
+  /** True if a write is in flight. */
   get isWriting(): boolean {
     return this.#holder?.engine?.isWriting ?? false;
   }
 
-  /** Batches that a power failure now might take. */
+  /** The number of batches that a power failure could lose. */
   get unsyncedBatches(): number {
     return this.#state.unsyncedBatches;
   }
@@ -338,13 +328,13 @@ export class SimulatedDisk {
         keys,
         sinceMicros,
       );
-      // Reads may show a batch before its writer hears of it.
+      // Reads may see a batch before its write completes.
       if (this.#random.percent(50)) over(undefined);
       else this.#later(this.#random.below(50), owner, () => over(undefined));
     });
   }
 
-  /** Why the write fails, after drawing what becomes of its batch; `undefined` when the disk is well. */
+  /** Returns the injected error for this write, if any, and decides whether its batch is applied. */
   #failureOf(operations: readonly EngineOperation[], sinceMicros: number): Error | undefined {
     const planned = this.#failNext;
     this.#failNext = undefined;
@@ -354,7 +344,7 @@ export class SimulatedDisk {
     if (applied) this.#apply(operations);
     else if (this.#random.percent(50)) this.#tearTail();
     this.#trace(
-      () => `a write failed${applied ? ', and its batch is there all the same' : ''}`,
+      () => `a write failed${applied ? ', but its batch was applied' : ''}`,
       operations.map(({ key }) => key),
       sinceMicros,
     );
@@ -401,7 +391,7 @@ export class SimulatedDisk {
   }
 
   #tearTail(): void {
-    // LMDB has no log that could lose its tail.
+    // LMDB has no log whose tail could be lost.
     this.#tailDropped = this.#kind !== 'btree';
   }
 
@@ -427,7 +417,7 @@ export class SimulatedDisk {
     }
   }
 
-  /** The record that an operation finds, if it is about one. */
+  /** Returns the record that an operation replaces, if any. */
   #recordBefore(operations: readonly EngineOperation[], at: number, key: Uint8Array): Uint8Array | undefined {
     if (key[0] !== keyPrefix.record) return undefined;
     for (let i = at - 1; i >= 0; i--) {
@@ -453,7 +443,7 @@ export class SimulatedDisk {
     const isStalled = this.#random.percent(this.#weather.stallPercent);
     if (isStalled) this.#stalls++;
     const stall = isStalled ? this.#weather.stallMicros : 0;
-    // A stall on a slow disk would otherwise last minutes, long after all faults have ended.
+    // Without a cap, a stall on a slow disk could last for minutes after the faults end.
     return Math.min(this.#random.between(least, most) * this.#slowFactor + stall, taskMicrosMax);
   }
 
@@ -478,7 +468,7 @@ export class SimulatedDisk {
     return given.length === 0 ? '' : ` (${given.join(', ')})`;
   }
 
-  /** `keys`: of the engine, that it concerns. */
+  /** `keys` are the affected engine keys. */
   #trace(text: () => string, keys: readonly Uint8Array[] = [], sinceMicros?: number): void {
     const { trace, scheduler } = this.#world;
     if (trace === undefined) return;
@@ -497,7 +487,7 @@ function keysOf(task: DiskTask): readonly Uint8Array[] {
   return task.kind === 'write' ? task.operations.map(({ key }) => key) : [];
 }
 
-/** `bucket/key` of a record or a hint; nothing else concerns a key. */
+/** Returns `bucket/key` for a record or a hint, and nothing for other entries. */
 function concernedBy(key: Uint8Array): readonly string[] {
   if (key[0] === keyPrefix.record) return [recordName(key.subarray(recordHeaderLength))];
   return key[0] === keyPrefix.hint ? [recordName(key.subarray(2 + (key[1] ?? 0)))] : [];
@@ -527,8 +517,8 @@ function nameOf(key: Uint8Array): string {
     return `hint ${utf8(key.subarray(2, 2 + nodeLength))} ${recordName(key.subarray(2 + nodeLength))}`;
   }
   if (key[0] === keyPrefix.hintOrder) {
-    // Behind the target, when its oldest part was kept.
-    return `place of hint ${utf8(key.subarray(2, 2 + nodeLength))} ${recordName(key.subarray(10 + nodeLength))}`;
+    // The target is followed by the timestamp of the hint's oldest part.
+    return `index entry of hint ${utf8(key.subarray(2, 2 + nodeLength))} ${recordName(key.subarray(10 + nodeLength))}`;
   }
   return `identity ${utf8(key.subarray(1))}`;
 }

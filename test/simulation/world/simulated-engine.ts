@@ -1,6 +1,6 @@
 /**
- * The `StorageEngine` that one life of a process opens on a simulated disk. It does one thing at a time, in the order of the
- * calls; each takes virtual time, and until it is over nobody can say whether it happened: a crash decides.
+ * The `StorageEngine` that one process opens on a simulated disk. It runs tasks one at a time in call order. Each takes virtual
+ * time, and a crash decides the outcome of an unfinished task.
  */
 
 import {
@@ -14,14 +14,13 @@ import {
 import { engineError, FailStop } from '../../../src/storage/engines/engine-failure.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 
-/** What an engine waits for the disk to do. */
 export type DiskTask = WriteTask | FlushTask;
 
 export interface WriteTask {
   readonly kind: 'write';
   readonly operations: readonly EngineOperation[];
   readonly sync: boolean;
-  /** The disk has done its part; only the answer is still to come. */
+  /** True once the disk has done the work and only the completion is pending. */
   performed: boolean;
   readonly done: (failure: unknown) => void;
 }
@@ -31,9 +30,9 @@ interface FlushTask {
   readonly done: (failure: unknown) => void;
 }
 
-/** What an engine needs of the disk that it was opened on. */
+/** The engine's interface to its disk. */
 export interface DiskDoor {
-  /** Does the task in virtual time, then calls `over` in an event of the owner, with the reason if it failed. */
+  /** Runs the task in virtual time, then calls `over` in one of the owner's events, with the error if it failed. */
   perform(task: DiskTask, owner: EventOwner, over: (failure: unknown) => void): void;
   get(key: Uint8Array): Uint8Array | undefined;
   range(range: KeyRange): readonly { readonly key: Uint8Array; readonly value: Uint8Array }[];
@@ -56,7 +55,7 @@ export class SimulatedEngine implements StorageEngine {
   readonly #disk: DiskDoor;
   readonly #path: string;
   readonly #state: FailStop;
-  /** The first is under way. */
+  /** The first task is in progress. */
   readonly #tasks: DiskTask[] = [];
   #idleListeners: (() => void)[] = [];
   #dead = false;
@@ -76,7 +75,7 @@ export class SimulatedEngine implements StorageEngine {
     try {
       return this.#disk.get(key)?.slice();
     } catch (cause) {
-      // As LevelDB and LMDB do: what cannot be read is no reason to stop writing.
+      // As in LevelDB and LMDB, a read error doesn't stop writes.
       throw engineError(cause, 'reading from', this.#path);
     }
   }
@@ -90,7 +89,7 @@ export class SimulatedEngine implements StorageEngine {
           ? { kind: 'put', key: operation.key.slice(), value: operation.value.slice() }
           : { kind: 'delete', key: operation.key.slice() },
     );
-    // Every commit of LMDB is a synced one.
+    // LMDB syncs every commit.
     const sync = options.sync || this.kind === 'btree';
     return this.#queue((done) => ({ kind: 'write', operations: copied, sync, performed: false, done }));
   }
@@ -125,14 +124,14 @@ export class SimulatedEngine implements StorageEngine {
     return this.#tasks.some(({ kind }) => kind === 'write');
   }
 
-  /** The process is gone: nothing settles any more. Returns what was handed over and not answered, oldest first. */
+  /** Kills the engine, so that no pending promise settles. Returns the unfinished tasks, oldest first. */
   die(): readonly DiskTask[] {
     this.#dead = true;
     return this.#tasks.splice(0);
   }
 
   #check(): void {
-    // A process that is gone reads nothing; whoever gets here holds on to an engine of a life that is over.
+    // A caller that gets here is using the engine of a dead process.
     if (this.#dead) throw new EngineError('closed', `the process that had ${this.#path} open is gone`);
     this.#state.check();
   }
@@ -160,7 +159,7 @@ export class SimulatedEngine implements StorageEngine {
       if (this.#dead) return;
       this.#tasks.shift();
       task.done(failure);
-      // What waited behind a failed write is not tried: the engine has stopped.
+      // The engine stops after a failed write, so the queued tasks fail too.
       if (failure !== undefined) for (const later of this.#tasks.splice(0)) later.done(failure);
       this.#next();
     });

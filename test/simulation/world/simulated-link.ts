@@ -1,4 +1,4 @@
-/** The way from one host to another: how long what is sent takes, and whether anything gets through at all. */
+/** A one-way link between two hosts, which delays or blocks traffic. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { NetworkWeather } from '../plan/seed-plan.ts';
@@ -12,9 +12,9 @@ export class SimulatedLink {
   readonly random: SeededRandom;
   blocked = false;
   extraMicros = 0;
-  /** Nothing is lost or late for no reason any more. */
+  /** If true, there are no random losses or delays. */
   calm = false;
-  /** Why what was sent last takes longer than usual; for the trace. */
+  /** The cause of the last message's extra delay, for the trace. */
   late: string | undefined;
   readonly #weather: NetworkWeather;
 
@@ -25,17 +25,17 @@ export class SimulatedLink {
     this.random = random;
   }
 
-  /** A sender is asked to pause above so many bytes that have not arrived. */
+  /** The bytes in flight above which the sender gets backpressure. */
   get sendBytesMax(): number {
     return this.#weather.sendBytesMax ?? 1024 * 1024;
   }
 
-  /** Nothing takes longer, if it is small and nothing is the matter. */
+  /** The maximum latency of a small message on a healthy link. */
   get usualMicros(): number {
     return this.#weather.latencyMax;
   }
 
-  /** What `bytes` take this time, a loss that TCP makes good included. */
+  /** Returns a random delay for `bytes`, including any TCP retransmission. */
   delayMicros(bytes: number): number {
     const { latencyMin, latencyMax, lossPercent, retransmitMicros, spikePercent, spikeMicros } =
       this.#weather;
@@ -54,7 +54,7 @@ export class SimulatedLink {
     return micros;
   }
 
-  /** Whether the stream breaks with this frame, for no reason. */
+  /** Randomly decides whether this frame resets the stream. */
   breaks(): boolean {
     return (
       !this.calm &&
@@ -63,7 +63,7 @@ export class SimulatedLink {
     );
   }
 
-  /** When TCP tries again after the link was blocked, counted from then. */
+  /** Returns the delay until TCP retransmits on a link that was blocked. */
   retryMicros(): number {
     return this.random.below(this.#weather.retransmitMicros + 1);
   }
@@ -71,5 +71,5 @@ export class SimulatedLink {
 
 /** `220.3 ms under way (retransmitted)` */
 export function travelText(micros: number, why: string | undefined): string {
-  return `${(micros / 1000).toFixed(1)} ms under way${why === undefined ? '' : ` (${why})`}`;
+  return `${(micros / 1000).toFixed(1)} ms in flight${why === undefined ? '' : ` (${why})`}`;
 }

@@ -1,5 +1,3 @@
-/** Each way in which the simulated network fails, and that a seed decides all of it. */
-
 import { expect, test } from 'vitest';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import type { FrameStream, Network, NetworkError, PeerChannel } from '../../../src/env/network.ts';
@@ -17,15 +15,14 @@ import { calmNetwork, roughNetwork, TestWorld } from './test-world.ts';
 const port = 7400;
 const seeds = Array.from({ length: 40 }, (_, index) => index + 1);
 
-/** One end of a stream, and what it has heard. */
+/** One end of a stream, and what it has received. */
 interface End {
   readonly stream: FrameStream;
   readonly got: number[];
-  /** Each with the time in milliseconds. */
   readonly closes: { readonly code: string; readonly atMs: number }[];
 }
 
-/** Two hosts, `a` that dials and `b` that listens. */
+/** Two hosts, where `a` dials and `b` listens. */
 class Pair {
   readonly world: TestWorld;
   readonly network: SimulatedNetwork;
@@ -33,7 +30,7 @@ class Pair {
   ownerB = new EventOwner('b', 3);
   readonly networkA: Network;
   readonly accepted: (End & { readonly channel: PeerChannel })[] = [];
-  /** Of both ends and all streams, in the order of arrival: `b0:7` is byte 7 at the first stream that `b` accepted. */
+  /** All arrivals in order. `b0:7` is byte 7 on the first stream that `b` accepted. */
   readonly arrivals: string[] = [];
 
   constructor(seed: number, weather: NetworkWeather = calmNetwork, traced = false) {
@@ -83,7 +80,7 @@ function send(end: End, count: number): void {
   for (const i of numbers(count)) end.stream.send(Uint8Array.of(i));
 }
 
-test('frames take their time, stay in order within a stream, and overtake those of other streams', async () => {
+test('frames are delayed, and are ordered only within a stream', async () => {
   const pair = await new Pair(1, roughNetwork).listen();
   const [first] = await pair.connect();
   const [second] = await pair.connect('control');
@@ -103,7 +100,7 @@ test('frames take their time, stay in order within a stream, and overtake those 
   expect(ofControl.some((place, i) => place > ofData[i + 1]!)).toBe(true);
 });
 
-test('a frame that is late holds up those behind it in its stream, and no others', async () => {
+test('a late frame blocks only its own stream', async () => {
   const pair = await new Pair(13).listen();
   const [late] = await pair.connect();
   const [other] = await pair.connect();
@@ -118,7 +115,7 @@ test('a frame that is late holds up those behind it in its stream, and no others
   expect(pair.accepted.map(({ got }) => got)).toEqual([[0, 0], [0]]);
 });
 
-test('a blocked link lets nothing through one way, and what waited comes in order afterwards', async () => {
+test('a blocked link holds frames in one direction and delivers them in order later', async () => {
   const pair = await new Pair(2).listen();
   const [a, b] = await pair.connect();
   pair.network.block('a', 'b', true);
@@ -134,7 +131,7 @@ test('a blocked link lets nothing through one way, and what waited comes in orde
   expect([...a.closes, ...b.closes]).toEqual([]);
 });
 
-test('a link that stays blocked makes both ends give up, each at its own time', async () => {
+test('each end times out independently on a blocked link', async () => {
   const pair = await new Pair(3).listen();
   const [a, b] = await pair.connect();
   const startMs = pair.world.scheduler.nowMicros / 1000;
@@ -153,7 +150,7 @@ test('a link that stays blocked makes both ends give up, each at its own time', 
 test.each([
   ['a', 'b'],
   ['b', 'a'],
-])('nobody connects while the link from %s to %s is blocked, and nobody is told', async (from, to) => {
+])('dialing hangs silently while the link from %s to %s is blocked', async (from, to) => {
   const pair = await new Pair(4).listen();
   pair.network.block(from, to, true);
   const end = pair.dial();
@@ -165,11 +162,11 @@ test.each([
   await pair.world.until(() => pair.accepted[0]?.got.length === 3, 'the frames');
   pair.network.block(from, to, true);
   const hopeless = pair.dial();
-  await pair.world.until(() => hopeless.closes.length === 1, 'the end of its patience');
+  await pair.world.until(() => hopeless.closes.length === 1, 'the connection timeout');
   expect(hopeless.closes[0]?.code).toBe('unreachable');
 });
 
-test('a cut breaks both ends at different times, after some of what was under way', async () => {
+test('a cut breaks both ends at different times, after some frames in flight', async () => {
   const kept = new Set<number>();
   let apart = 0;
   for (const seed of seeds) {
@@ -193,7 +190,7 @@ test('a cut breaks both ends at different times, after some of what was under wa
   expect(apart).toBeGreaterThan(20);
 });
 
-test('a cut while one way is blocked is heard of on the far side too, once that way is open', async () => {
+test('a cut on a blocked link reaches the far end when the link reopens', async () => {
   for (const seed of seeds) {
     const pair = await new Pair(seed).listen();
     const [a, b] = await pair.connect();
@@ -207,7 +204,7 @@ test('a cut while one way is blocked is heard of on the far side too, once that 
   }
 });
 
-test('of a half-open connection one end hears at once, the other when it sends', async () => {
+test('one end of a half-open connection fails immediately, and the other when it sends', async () => {
   const pair = await new Pair(5).listen();
   const [a, b] = await pair.connect();
   pair.network.halfOpen('a', 'b');
@@ -220,7 +217,7 @@ test('of a half-open connection one end hears at once, the other when it sends',
   expect(a.got).toEqual([]);
 });
 
-test('a half-open connection is found out by its keepalive at last, and not sooner than it may be', async () => {
+test('the keepalive detects a half-open connection, but not too early', async () => {
   const pair = await new Pair(6).listen();
   const [, idle] = await pair.connect();
   const [, busy] = await pair.connect();
@@ -238,7 +235,7 @@ test('a half-open connection is found out by its keepalive at last, and not soon
   expect(idle.closes).toHaveLength(1);
 });
 
-test('frames of the old connection may come after those of the new one', async () => {
+test('frames of an old connection may arrive after those of a new one', async () => {
   let reordered = 0;
   for (const seed of seeds) {
     const pair = await new Pair(seed).listen();
@@ -254,7 +251,7 @@ test('frames of the old connection may come after those of the new one', async (
   expect(reordered).toBeGreaterThan(20);
 });
 
-test('a slow link delays everything one way', async () => {
+test('a slow link delays one direction', async () => {
   const pair = await new Pair(7).listen();
   const [a, b] = await pair.connect();
   pair.network.slow('a', 'b', 500_000);
@@ -272,7 +269,7 @@ test('a slow link delays everything one way', async () => {
   expect(pair.network.delayMicros('a', 'b', 10)).toBe('blocked');
 });
 
-test('a process that is killed breaks its streams, and listens no more', async () => {
+test('killing a process breaks its streams and closes its listener', async () => {
   let lost = 0;
   for (const seed of seeds) {
     const pair = await new Pair(seed).listen();
@@ -298,7 +295,7 @@ test('a process that is killed breaks its streams, and listens no more', async (
   expect(lost).toBeLessThan(35);
 });
 
-test('what a process closed in good order still arrives after its death', async () => {
+test('data sent before a graceful close arrives after the process dies', async () => {
   for (const seed of seeds) {
     const pair = await new Pair(seed).listen();
     const [a, b] = await pair.connect();
@@ -312,7 +309,7 @@ test('what a process closed in good order still arrives after its death', async 
   }
 });
 
-test('of a power failure nobody is told, until the machine is back or the keepalive fails', async () => {
+test('a power failure is silent until the machine returns or the keepalive fails', async () => {
   const pair = await new Pair(8).listen();
   const [talking] = await pair.connect();
   const [idle] = await pair.connect();
@@ -325,7 +322,7 @@ test('of a power failure nobody is told, until the machine is back or the keepal
   pair.ownerB = new EventOwner('b', 4);
   await pair.listen();
   await pair.world.pass(2_100);
-  // Its machine says so to what is sent again and again.
+  // The rebooted machine resets the retransmissions.
   expect(talking.closes[0]?.code).toBe('reset');
   await pair.world.until(() => idle.closes.length === 1, 'the keepalive');
   expect(pair.accepted.slice(0, 2).map(({ got }) => got)).toEqual([[], []]);
@@ -333,7 +330,7 @@ test('of a power failure nobody is told, until the machine is back or the keepal
   expect(hanging.closes).toEqual([]);
 });
 
-test('a suspended process gets everything when it goes on, a dead one nothing', async () => {
+test('a suspended process receives its frames on resume, and a dead one never does', async () => {
   const pair = await new Pair(9).listen();
   const [a, b] = await pair.connect();
   pair.ownerB.state = 'suspended';
@@ -352,7 +349,7 @@ test('a suspended process gets everything when it goes on, a dead one nothing', 
   expect(pair.accepted[1]?.got).toEqual(numbers(2));
 });
 
-test('a dead process does nothing any more', async () => {
+test('a dead process sends nothing', async () => {
   const pair = await new Pair(10).listen();
   const [a, b] = await pair.connect();
   pair.ownerA.state = 'halted';
@@ -366,7 +363,7 @@ test('a dead process does nothing any more', async () => {
   expect(pair.network.connections).toBe(0);
 });
 
-test('streams break for no reason, as often as the weather says', async () => {
+test('streams reset randomly at the configured rate', async () => {
   const pair = await new Pair(11, { ...calmNetwork, resetPerTenThousand: 100 }).listen();
   let broken = 0;
   let end = pair.dial();
@@ -381,7 +378,7 @@ test('streams break for no reason, as often as the weather says', async () => {
   expect(broken).toBeLessThan(60);
 });
 
-test('the trace names what is in each frame, and both ends of its way', async () => {
+test('traces the contents and both ends of each frame', async () => {
   const pair = await new Pair(12, calmNetwork, true).listen();
   const [a, b] = await pair.connect();
   const key = recordKeyOf('default', new TextEncoder().encode('k1'));
@@ -473,7 +470,7 @@ test('the trace names what is in each frame, and both ends of its way', async ()
   );
 });
 
-test('one seed gives one hash, another another, and a trace changes nothing', async () => {
+test('the seed determines the hash, with or without a trace', async () => {
   const run = async (seed: number, traced = false): Promise<string> => {
     const pair = await new Pair(seed, { ...roughNetwork, resetPerTenThousand: 100 }, traced).listen();
     for (let round = 0; round < 5; round++) {
@@ -493,7 +490,7 @@ test('one seed gives one hash, another another, and a trace changes nothing', as
   expect(await run(1)).not.toBe(await run(2));
 });
 
-test('the trace says of a message that took long how long, and why; and names all keys of a frame', async () => {
+test('traces the length and cause of a delay, and all keys of a frame', async () => {
   const weather = { ...calmNetwork, lossPercent: 100, retransmitMicros: 200_000 };
   const pair = await new Pair(1, weather, true).listen();
   const [a] = await pair.connect();
@@ -509,9 +506,9 @@ test('the trace says of a message that took long how long, and why; and names al
   a.stream.send(Uint8Array.of(255));
   await pair.world.pass(1000);
   const arrived = pair.world.entries.filter(({ direction }) => direction === 'arrived');
-  expect(arrived.map(({ text }) => text.replace(/^.*, (?=\d+\.\d ms under)/, ''))).toEqual([
-    expect.stringMatching(/^200\.\d ms under way \(retransmitted\)$/),
-    expect.stringMatching(/^50\.\d ms under way \(slow link\)$/),
+  expect(arrived.map(({ text }) => text.replace(/^.*, (?=\d+\.\d ms in flight)/, ''))).toEqual([
+    expect.stringMatching(/^200\.\d ms in flight \(retransmitted\)$/),
+    expect.stringMatching(/^50\.\d ms in flight \(slow link\)$/),
   ]);
   expect(arrived[0]?.keys).toEqual(calls.map((_, index) => `default/k${index}`));
   expect(arrived[0]?.text).toContain(', 8 more, ');

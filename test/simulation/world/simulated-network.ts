@@ -1,9 +1,8 @@
 /**
- * The network between simulated hosts: who listens where, which connections there are, and what goes wrong with them. Each
- * life of a process gets an endpoint of its own (`Network` of src/env); nothing that it asked for happens after its death.
+ * The network between simulated hosts. Each process gets its own endpoint (`Network` in src/env), whose pending operations die with
+ * it.
  *
- * Hosts are names. Every pair has weather of its own in each direction, so that what happens on one link does not move what
- * is drawn for another.
+ * Each direction of each link has its own random stream, so traffic on one link doesn't affect another.
  */
 
 import {
@@ -22,12 +21,12 @@ import { eventKind, type World } from './world.ts';
 type Accept = (channel: PeerChannel, stream: FrameStream) => void;
 type Address = { readonly host: string; readonly port: number };
 
-/** Folded into the hash for what happens on the wire: no process has it. */
+/** The owner number of network events in the hash. No process uses it. */
 const wireNumber = 4_095;
-/** TCP repeats the first packet after 1 s, then after twice as long each time. */
+/** TCP retransmits a SYN after 1 s, and then backs off exponentially. */
 const dialRetryMicros = 1_000_000;
 const dialRetriesMax = 4;
-/** After this long without acknowledgements an end gives its connection up: the keepalive of 10 s, and its time-out. */
+/** An end drops its connection after this long without acknowledgments: the 10 s keepalive plus its timeout. */
 const giveUpMicros = { least: 10_000_000, most: 20_000_000 };
 
 interface ListeningSocket {
@@ -62,7 +61,7 @@ export class SimulatedNetwork {
     };
   }
 
-  /** The network as one life of a process on `host` sees it. It listens at its host's name, whatever it asks for. */
+  /** Returns the network for one process on `host`. It always listens on the host's name. */
   endpoint(host: string, owner: EventOwner): Network {
     if (this.#down.delete(host)) {
       for (const { ends } of this.#connections)
@@ -75,14 +74,14 @@ export class SimulatedNetwork {
     };
   }
 
-  /** Connections of which an end is still held. */
+  /** The number of connections with at least one open end. */
   get connections(): number {
     return this.#connections.size;
   }
 
   /**
-   * While on, nothing passes from one to the other, and nobody is told. What is sent waits, as TCP repeats it, and comes
-   * when the link is open again; if that takes too long, both ends give up, each at its own time.
+   * Silently blocks or unblocks one direction. TCP retransmits the blocked data when the link reopens. If that takes too long, each
+   * end times out independently.
    */
   block(from: string, to: string, on: boolean): void {
     const link = this.#link(from, to);
@@ -100,7 +99,7 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Breaks all streams between the two. Their ends hear of it at different times, after some of what was under way. */
+  /** Breaks all streams between two hosts. Each end notices at its own time, after receiving some of the data in flight. */
   cut(a: string, b: string): void {
     for (const connection of this.#between(a, b)) {
       for (const end of connection.ends) if (end.link.random.percent(30)) end.delayTravelling();
@@ -109,8 +108,8 @@ export class SimulatedNetwork {
   }
 
   /**
-   * The end at `a` of all streams between the two breaks. The other hears nothing until it sends something (and then not
-   * within `deafMicros`) or its keepalive goes unanswered; what was under way to it still comes, perhaps late.
+   * Breaks only `a`'s end of all streams between two hosts. The other end notices when its keepalive fails, or when it sends after
+   * `deafMicros`. Data in flight to it still arrives, possibly late.
    */
   halfOpen(a: string, b: string, deafMicros = 0): void {
     for (const connection of this.#between(a, b)) {
@@ -122,14 +121,14 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Everything from one to the other takes so much longer; 0 ends it. */
+  /** Adds a delay in one direction. Zero removes it. */
   slow(from: string, to: string, extraMicros: number): void {
     this.#link(from, to).extraMicros = extraMicros;
   }
 
   /**
-   * The process is dead: its listeners are gone and its streams break. `silently`, as without power: nobody is told, and the
-   * host does not answer until it has an endpoint again. Halt the owner first.
+   * Closes a dead process's listeners and breaks its streams. If `silently`, as in a power failure, peers get no reset and the host
+   * is unreachable until it has a new endpoint. Halt the owner first.
    */
   kill(owner: EventOwner, options: { readonly silently: boolean } = { silently: false }): void {
     const host = this.#hostOf.get(owner);
@@ -143,7 +142,7 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Ends all blocks and delays, and what the weather does to messages. Broken streams stay broken. */
+  /** Ends all blocks, delays and background noise. Broken streams stay broken. */
   heal(): void {
     this.#calm = true;
     for (const link of this.#links.values()) {
@@ -153,13 +152,13 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Why what was sent last takes so many microseconds, for the trace; empty where nothing is unusual. */
+  /** Explains the last message's delay for the trace, or returns an empty string if it was normal. */
   lateText(from: string, to: string, micros: number): string {
     const { late, usualMicros } = this.#link(from, to);
     return late === undefined || micros <= usualMicros ? '' : `, ${travelText(micros, late)}`;
   }
 
-  /** What a message of `bytes` takes this time; `blocked` when it does not get through now. For what uses no streams. */
+  /** Returns a random delay, or `blocked`, for messages that don't use a stream. */
   delayMicros(from: string, to: string, bytes: number): number | 'blocked' {
     const link = this.#link(from, to);
     return link.blocked ? 'blocked' : link.delayMicros(bytes);
@@ -201,21 +200,21 @@ export class SimulatedNetwork {
     return connection.dialling;
   }
 
-  /** Sends the packet that asks for a connection, and the answer to it. */
+  /** Simulates the TCP handshake. */
   #knock(connection: SimulatedConnection, address: Address, retries: number): void {
     const { dialling, accepting } = connection;
-    // Closed already: it still connects, if only to deliver what was sent before the close.
+    // A closed end still connects to deliver the data that was sent before the close.
     if (dialling.finished && !dialling.hasUnsent) return;
     const { link } = dialling;
     if (connection.isBlocked || this.#down.has(address.host)) {
       const micros = dialRetryMicros * 2 ** retries;
       connection.later(micros, this.#wire, eventKind.stream, () => {
         if (retries < dialRetriesMax) this.#knock(connection, address, retries + 1);
-        else dialling.fail('unreachable', `${address.host}:${address.port} does not answer`);
+        else dialling.fail('unreachable', `${address.host}:${address.port} does not respond`);
       });
       return;
     }
-    // One event for the packet and its answer: what happens in between is not to be seen.
+    // One event covers the round trip, because nothing in between is observable.
     const micros = link.delayMicros(0) + accepting.link.delayMicros(0);
     connection.later(micros, this.#wire, eventKind.stream, () => {
       if (connection.isBlocked || this.#down.has(address.host)) {

@@ -1,6 +1,6 @@
 /**
- * A node's machine and the process on it: the real `Node`, one life after the other, over one disk and one pair of clocks.
- * What systemd, an operator and the power supply do to a process is done to it here.
+ * A simulated machine that runs the real `Node`, and plays the roles of systemd, the operator and the power supply. Each run of the
+ * process is a *life*. The disk and the clocks persist across lives.
  */
 
 import pino from 'pino';
@@ -20,23 +20,22 @@ import type { SimulatedDisk } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { eventKind, type World } from './world.ts';
 
-/** Name of the simulated cluster: contexts are bound to it. */
+/** The cluster ID, to which context tokens are bound. */
 export const clusterId = 'simulated';
 
 export interface ProcessOptions {
   readonly id: string;
-  /** All nodes of the plan. */
+  /** All nodes in the plan. */
   readonly nodes: readonly string[];
-  /** The members that its configuration names. A node that is none of them asks these for the cluster, and waits to be added. */
+  /** The members in the node's configuration. A node that isn't listed uses them as seeds and waits to be added. */
   readonly members: readonly string[];
   readonly partitions: number;
   readonly repair: RepairPlan;
-  /** Trees are read again from the disk this often; absent: as seldom as in production. */
+  /** The Merkle tree rebuild interval. Defaults to the production value. */
   readonly rebuildMs: number | undefined;
-  /** Whether there is a bucket for clients of linearizable keys. */
+  /** True if the cluster has a linearizable bucket. */
   readonly hasLinearizable: boolean;
   readonly rarePaths: Readonly<Record<string, number>>;
-  /** What a node runs in each of its lives, from 1. */
   readonly programOf: ProgramOf;
 }
 
@@ -45,17 +44,17 @@ export interface ProcessDependencies {
   readonly network: SimulatedNetwork;
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
-  /** Told of what must never happen, whatever fails: a defect that the node itself noticed. */
+  /** Called when the node reports an internal error, which no fault should cause. */
   readonly onBug: (node: string, problem: string) => void;
-  /** Told when the node has set its outdated disk aside and begins with an empty one. */
+  /** Called when the node quarantines its outdated data and starts empty. */
   readonly onQuarantine: (node: string) => void;
-  /** Told of each life that serves, and of the number of the cluster map that it begins with. */
+  /** Called with the initial map version when a process starts serving. */
   readonly onServing?: (node: string, mapNumber: number) => void;
-  /** Told of the number of the map by which a life served when it ended. */
+  /** Called with the final map version when a process ends. */
   readonly onServed?: (node: string, mapNumber: number) => void;
 }
 
-/** One life of the process: from its start to its end. */
+/** One run of the process, from start to exit. */
 interface Life {
   readonly owner: EventOwner;
   node: Node | undefined;
@@ -68,12 +67,12 @@ export interface Ports {
   readonly peerPort: number;
 }
 
-/** The ports in a configuration file, for the nodes that don't have the default ones. */
+/** The configured ports of nodes that don't use the defaults. */
 type ConfiguredPorts = ReadonlyMap<string, Ports>;
 
 const defaultPorts: Ports = { clientPort: 7400, peerPort: 7500 };
 
-/** Gauges that count from the start of the process on. */
+/** Gauges that accumulate from the start of the process. */
 const countingGauges = [
   'hints_delivered',
   'comparisons',
@@ -82,14 +81,14 @@ const countingGauges = [
   'trees_repaired',
 ] as const;
 
-/** A service manager starts a process again after this. */
+/** The service manager's restart delay. */
 const restartMicros = 500_000;
-/** What `kindred server` grants the end of a stop before it exits as it is. */
+/** How long `kindred server` waits for a shutdown to finish before it exits anyway. */
 const closeGraceMicros = 5_000_000;
-/** A defect says so in the log: see `reportIncident` and `onUnexpected` in wiring.ts. */
+/** The log text that marks an internal error. See `reportIncident` and `onUnexpected` in wiring.ts. */
 const bugText = 'failed unexpectedly';
 
-/** What a node needs to be a member, once for each cluster: reading and checking it takes longer than many operations. */
+/** A cache of parsed configurations, because parsing and validation are slow. */
 const configs = new Map<string, Config>();
 
 export class SimulatedProcess {
@@ -97,11 +96,10 @@ export class SimulatedProcess {
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
   restarts = 0;
-  /** When the present life began. */
+  /** When the current process started. */
   startedMs = 0;
-  /** What it runs. */
   program: NodeProgram = thisRelease;
-  /** Until the faults end: some rare paths put off what must happen in the end. */
+  /** Turned off when the faults end, because some fault injection points delay convergence. */
   takesRarePaths = true;
   readonly #deps: ProcessDependencies;
   readonly #options: ProcessOptions;
@@ -111,12 +109,12 @@ export class SimulatedProcess {
   #life: Life | undefined;
   #lives = 0;
   #suspensions = 0;
-  /** Nobody starts it again before this. */
+  /** The process is not restarted before this time. */
   #downUntilMicros = 0;
   #minimumDownMicros = restartMicros;
-  /** Nobody starts it: it is yet to join, it was removed, or its machine is gone. */
+  /** True if the node must stay down, because it hasn't joined yet, was removed, or lost its machine. */
   #isOff: boolean;
-  /** It is started with `--join`. */
+  /** True if the node starts with `--join`. */
   #joins: boolean;
   #isLost = false;
 
@@ -131,12 +129,12 @@ export class SimulatedProcess {
     this.#isOff = this.#joins;
   }
 
-  /** It asks to be added to the cluster, and is no node yet. */
+  /** True while the node waits to be added to the cluster. */
   get isWaiting(): boolean {
     return this.#life?.isWaiting === true;
   }
 
-  /** An operator starts it, with an empty disk if the cluster has removed it before. */
+  /** Starts the node as an operator would, with an empty disk if it was removed before. */
   turnOn(): void {
     if (!this.#isOff || this.#isLost || this.#life !== undefined) return;
     this.#isOff = false;
@@ -145,19 +143,19 @@ export class SimulatedProcess {
     this.startNow();
   }
 
-  /** The machine is gone, and nobody starts it again. */
+  /** Destroys the machine permanently. */
   lose(): void {
     this.crash('power', 0);
     this.#isOff = true;
     this.#isLost = true;
   }
 
-  /** What a counter among the node's gauges came to, in all lives together. */
+  /** Returns a cumulative gauge's total across restarts. */
   counted(gauge: string): number {
     return (this.#counted.get(gauge) ?? 0) + (this.#life?.node?.snapshot.gauges[gauge] ?? 0);
   }
 
-  /** The running node, once it serves. */
+  /** The running node, once it is serving. */
   get node(): Node | undefined {
     return this.#life?.node;
   }
@@ -170,7 +168,7 @@ export class SimulatedProcess {
     return this.#life !== undefined;
   }
 
-  /** Starts a life, now. Nothing happens if one runs. */
+  /** Starts the process, unless it is already running. */
   start(): void {
     if (this.#life !== undefined || this.#isOff) return;
     const { world, network, disk } = this.#deps;
@@ -190,14 +188,14 @@ export class SimulatedProcess {
       random: world.randomFor(`process ${this.id} ${this.#lives}`),
       rarePathPercent: (path) => (this.takesRarePaths ? (this.#options.rarePaths[path] ?? 0) : 0),
     });
-    // The first thing that runs belongs to the life: a suspended one does not even begin.
+    // Start in one of the process's own events, so that a suspension delays the start too.
     world.scheduler.at(world.scheduler.nowMicros, owner, eventKind.process, () => {
       const started = this.#startNode(life, program, {
         env,
         network: network.endpoint(this.id, owner),
         openEngine: disk.engineFor(owner),
         quarantine: async (path, stamp) => {
-          this.#tell('sets its outdated disk aside');
+          this.#tell('quarantines its outdated data');
           disk.wipe();
           this.#deps.onQuarantine(this.id);
           return `${path}.outdated-${stamp}`;
@@ -216,7 +214,7 @@ export class SimulatedProcess {
           this.#deps.onServing?.(this.id, this.mapNumber);
           void node.removed?.then(() => {
             this.#tell('was removed');
-            // It ends with exit code 0, and no service manager starts it again.
+            // The process exits with code 0, so the service manager doesn't restart it.
             this.#isOff = true;
             this.#stop(life, node);
           });
@@ -227,7 +225,7 @@ export class SimulatedProcess {
         },
         (error: Error) => {
           this.#tell(`could not start: ${error.message}`);
-          // Whoever sees this exit code does not try again.
+          // The service manager doesn't restart after this exit code.
           if ((error as { code?: string }).code === 'removed') this.#isOff = true;
           if (
             error.name !== 'EngineError' &&
@@ -242,7 +240,7 @@ export class SimulatedProcess {
     });
   }
 
-  /** A node that its configuration does not name as a member joins the cluster first. */
+  /** Starts the node, after joining the cluster if its configuration doesn't list it as a member. */
   async #startNode(life: Life, program: NodeProgram, overrides: NodeOverrides): Promise<Node> {
     const config = this.#config(program);
     if (!this.#joins) return await program.startNode(config, overrides);
@@ -261,7 +259,7 @@ export class SimulatedProcess {
     return {
       epochClosing: {
         graceMs: closingGraceMs,
-        // When the faults are over, replicas that are equal stay so.
+        // After the faults end, replicas that have converged must stay in sync.
         get longClock() {
           return isOver() ? Number.POSITIVE_INFINITY : 2;
         },
@@ -269,12 +267,12 @@ export class SimulatedProcess {
     };
   }
 
-  /** The number of the cluster map that the node serves by. 0: it does not serve. */
+  /** The version of the node's cluster map, or 0 if it isn't serving. */
   get mapNumber(): number {
     return this.#life?.node?.snapshot.gauges['cluster_map'] ?? 0;
   }
 
-  /** Ends the life at once. With `power` the machine goes down: what was not synced is lost, and nobody is told. */
+  /** Kills the process. With `power`, unsynced data is lost and peers get no connection reset. */
   crash(how: 'process' | 'power', downMicros: number): void {
     this.#downUntilMicros = Math.max(
       this.#downUntilMicros,
@@ -290,7 +288,7 @@ export class SimulatedProcess {
     this.#exit(life, how);
   }
 
-  /** Stops in good order, as by SIGTERM, and starts again. */
+  /** Shuts down gracefully, as on SIGTERM, and starts again. */
   restart(downMicros: number): void {
     const life = this.#life;
     this.#downUntilMicros = Math.max(
@@ -302,7 +300,7 @@ export class SimulatedProcess {
     else this.#stop(life, life.node);
   }
 
-  /** The ports at which the next life listens. */
+  /** The ports on which the next process listens. */
   get ports(): Ports {
     return this.#configuredPorts.get(this.id) ?? defaultPorts;
   }
@@ -314,12 +312,12 @@ export class SimulatedProcess {
     this.restart(downMicros);
   }
 
-  /** Writes a node's ports into the configuration file that the next life reads. */
+  /** Writes a node's ports to the configuration file for the next start. */
   configureAddress(node: string, ports: Ports): void {
     this.#configuredPorts.set(node, ports);
   }
 
-  /** As by SIGSTOP. As often as it is suspended it has to be resumed. */
+  /** Pauses the process, like SIGSTOP. Calls nest, so each needs a matching resume. */
   suspend(): void {
     this.#suspensions++;
     if (this.#life?.owner.state === 'running') this.#life.owner.state = 'suspended';
@@ -332,12 +330,12 @@ export class SimulatedProcess {
       this.#deps.world.scheduler.resume(this.#life.owner);
   }
 
-  /** When it ends next, it is not started again before this. */
+  /** Sets the minimum downtime after the next exit. */
   staysDown(downMicros: number): void {
     this.#minimumDownMicros = downMicros;
   }
 
-  /** Starts it now if it is down, whatever was to keep it down. */
+  /** Starts the process immediately if it is down, ignoring any remaining downtime. */
   startNow(): void {
     this.#downUntilMicros = 0;
     this.start();
@@ -437,13 +435,13 @@ export class SimulatedProcess {
   }
 }
 
-/** What a node has of its own: one in three keeps its records in a B-tree, whose every commit is synced. */
+/** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
 function ownText(id: string): string {
   const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
   return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id} }\n`;
 }
 
-/** What a node is told that is yet to join: any of the first members will do, as long as it is one. */
+/** Returns the configuration of a joining node, whose seeds are the initial members. */
 function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): string {
   // An operator who has moved all nodes lists all of them, because the first members may have left.
   const seeds = [...new Set([...members, ...ports.keys()])]
@@ -452,13 +450,13 @@ function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): stri
   return `listen: { host: ${id} }\njoin: [${seeds.join(', ')}]\n`;
 }
 
-/** `known`: knobs that a configuration may set; the others are left out. */
+/** `known` lists the tuning settings that the release accepts. Others are omitted. */
 function configText(
   { id: self, members, partitions, repair, rebuildMs, hasLinearizable }: ProcessOptions,
   known: ReadonlySet<string>,
   ports: ConfiguredPorts,
 ): string {
-  // A node that joins needs an entry of its own to have other ports than the default ones.
+  // A joining node needs its own entry to use nondefault ports.
   const listed = ports.has(self) && !members.includes(self) ? [...members, self] : members;
   const lines = listed.map((id) => {
     const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
@@ -467,7 +465,7 @@ function configText(
   const { graceMs, comparisonMs: exchangeMs } = repair;
   const settings: [path: string, value: number][] = [
     ['anti_entropy.interval_ms', exchangeMs],
-    // Enough for buckets with five copies.
+    // Large enough for a replication factor of 5.
     ['peers.frame_bytes_max', 64 * 1024 * 1024],
   ];
   if (rebuildMs !== undefined) settings.push(['anti_entropy.rebuild_interval_ms', rebuildMs]);

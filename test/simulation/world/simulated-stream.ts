@@ -1,7 +1,6 @@
 /**
- * One end of a connection and the pipe to the other, as TCP makes them: what is sent arrives whole and in order, late when
- * something in front was lost, or the stream breaks. Each end learns of a break in its own time, or only when its
- * keepalive goes unanswered.
+ * One end of a simulated TCP connection. Frames arrive whole and in order, with head-of-line blocking, or the stream breaks. Each
+ * end notices a break at its own time, possibly only when its keepalive fails.
  */
 
 import { crc32 } from 'node:zlib';
@@ -13,14 +12,14 @@ import type { SimulatedConnection } from './simulated-connection.ts';
 import { type SimulatedLink, travelText } from './simulated-link.ts';
 import { eventKind } from './world.ts';
 
-/** As in production: src/peer-link/grpc-network.ts. */
+/** Matches src/peer-link/grpc-network.ts. */
 const frameBytesMax = 16 * 1024 * 1024;
 const closeGraceMicros = 1_000_000;
-/** A connection is pinged after 10 s and given up after 5 s more; pings are due at any time in between. */
+/** Pings are sent every 10 s and time out after 5 s, so detection takes 5 to 15 s. */
 const keepaliveMicros = { least: 5_000_000, most: 15_000_000 };
-/** Frames of a connection that was cut may come so much later than they should have. */
+/** The extra delay of frames in flight on a connection that was cut. */
 const stragglerMicros = 1_000_000;
-/** TCP repeats what nobody acknowledges, at times that grow to this and beyond. */
+/** The TCP retransmission interval after some backoff. */
 const repeatMicros = 2_000_000;
 
 type Item =
@@ -29,28 +28,27 @@ type Item =
       readonly frame: Uint8Array;
       readonly message: number;
       event?: SimulatedEvent;
-      /** For the trace: when it was sent, and why it takes longer than usual. */
+      /** The send time, for the trace. */
       readonly sentMicros: number;
       late?: string | undefined;
     }
-  /** Closed in good order. */
+  /** A graceful close. */
   | { readonly kind: 'end'; event?: SimulatedEvent }
-  /** Broken: the receiver gets nothing more. */
+  /** A reset, after which the receiver gets nothing more. */
   | { readonly kind: 'break'; readonly message: string; event?: SimulatedEvent };
 
-/** What a process holds of a connection. */
 export class StreamEnd implements FrameStream {
-  /** The way from this end to the other. */
+  /** The outgoing link. */
   readonly link: SimulatedLink;
-  /** The life of the process that holds this end; `undefined` until one has accepted it. */
+  /** The process that holds this end, or `undefined` until it is accepted. */
   owner: EventOwner | undefined;
   other!: StreamEnd;
   accepted: boolean;
   finished = false;
   readonly #connection: SimulatedConnection;
-  /** Sent, and not on its way: the link is blocked, or there is no connection yet. */
+  /** Items queued because the link is blocked or the connection isn't established. */
   #waiting: Item[] = [];
-  /** On its way to the other end, in order. There is one event for each. */
+  /** Items in flight, in order. Each has one event. */
   #travelling: Item[] = [];
   #lastArrivalMicros = 0;
   readonly #arrived: Item[] = [];
@@ -60,11 +58,11 @@ export class StreamEnd implements FrameStream {
   #pendingBytes = 0;
   #held = false;
   #closing = false;
-  /** The pipe to the other end is at its end: whatever is sent goes nowhere. */
+  /** True once the outgoing direction is closed. Further data is discarded. */
   #ended = false;
-  /** The other end is gone and this one was not told. It may find out by sending from this moment on. */
+  /** Set if the other end vanished silently. From this time on, sending reveals that. */
   #unawareUntilMicros: number | undefined;
-  /** It has sent something since; its machine repeats that until somebody answers. */
+  /** True while TCP retransmits data to a vanished peer. */
   #repeating = false;
 
   constructor(connection: SimulatedConnection, link: SimulatedLink, owner: EventOwner | undefined) {
@@ -77,7 +75,7 @@ export class StreamEnd implements FrameStream {
   send(frame: Uint8Array): boolean {
     if (this.#closing || this.finished || this.owner?.state === 'halted') return false;
     if (frame.byteLength > frameBytesMax) {
-      const message = `a frame of ${frame.byteLength} bytes was to be sent; the limit is ${frameBytesMax}`;
+      const message = `a frame of ${frame.byteLength} bytes exceeds the limit of ${frameBytesMax}`;
       this.fail('frame-too-large', message);
       this.breakPipe(message);
       return false;
@@ -103,7 +101,7 @@ export class StreamEnd implements FrameStream {
     return !this.#held;
   }
 
-  /** Something is still to be sent, perhaps only that the stream was closed. */
+  /** True if any data or the close is still queued. */
   get hasUnsent(): boolean {
     return this.#waiting.length > 0;
   }
@@ -129,7 +127,7 @@ export class StreamEnd implements FrameStream {
     this.#soon(() => this.#finish(undefined));
     if (this.#waiting.length === 0) return;
     this.#connection.later(closeGraceMicros, this.#connection.context.wire, eventKind.stream, () => {
-      // What could not be sent in time is given up; the other end finds out by itself.
+      // Discard data that couldn't be sent in time. The other end detects that on its own.
       if (this.#waiting.length === 0) return;
       this.#dropWaiting();
       this.#ended = true;
@@ -137,20 +135,20 @@ export class StreamEnd implements FrameStream {
     });
   }
 
-  /** This end alone hears that the stream broke. */
+  /** Breaks only this end. */
   fail(code: NetworkErrorCode, message: string): void {
     if (this.finished) return;
     this.#soon(() => this.#finish(new NetworkError(code, message)));
   }
 
-  /** The holder of this end has died. `silently`: without its machine telling anybody. */
+  /** Handles the death of this end's process. If `silently`, the machine sends no reset. */
   die(silently: boolean): void {
     const wasClosing = this.#closing;
     const wasFinished = this.finished;
     this.finished = true;
     this.#discardIncoming();
     if (wasFinished || wasClosing || !this.#connection.established) {
-      // Its machine still sends what the process had closed with, if there is a machine.
+      // A machine that is still up delivers the data of a closed stream.
       if (silently || !wasClosing) this.#dropWaiting();
       this.#overIfFinished();
       return;
@@ -164,7 +162,7 @@ export class StreamEnd implements FrameStream {
     this.#overIfFinished();
   }
 
-  /** The other end hears of a break after some of what is under way to it: all, or as much as is drawn. */
+  /** Sends a reset to the other end, after a random prefix of the data in flight. */
   breakPipe(message: string): void {
     if (this.#ended) return;
     const { random } = this.link;
@@ -180,8 +178,8 @@ export class StreamEnd implements FrameStream {
   }
 
   /**
-   * The other end is gone and says nothing. This one hears of it when its keepalive goes unanswered, or a while after it
-   * sends something, but not by that within `micros`.
+   * Handles the silent loss of the other end. This end notices when its keepalive fails, or shortly after it sends, though sending
+   * reveals nothing for the first `micros`.
    */
   loseTouch(micros: number): void {
     if (this.finished || this.#unawareUntilMicros !== undefined) return;
@@ -189,16 +187,16 @@ export class StreamEnd implements FrameStream {
     this.#unawareUntilMicros = world.scheduler.nowMicros + micros;
     const { least, most } = keepaliveMicros;
     this.#connection.later(this.link.random.between(least, most), wire, eventKind.stream, () =>
-      this.fail('reset', `${this.link.to} has not answered a ping`),
+      this.fail('reset', `${this.link.to} did not respond to a ping`),
     );
   }
 
-  /** The way to the other end is open again, and if there is nobody, its machine says so to what is repeated. */
+  /** Handles a reopened link. If the other end is gone, its machine resets the retransmissions. */
   noticeReturn(): void {
     if (this.#repeating) this.#findOut(this.link.random.below(repeatMicros));
   }
 
-  /** Frames that are under way will come later than they should. */
+  /** Delays the frames in flight. */
   delayTravelling(): void {
     const { scheduler } = this.#connection.context.world;
     const late = this.link.random.below(stragglerMicros);
@@ -210,7 +208,7 @@ export class StreamEnd implements FrameStream {
     }
   }
 
-  /** Sends what has waited, after `micros`, if it can be sent now. */
+  /** Sends the queued items after `micros`, if the link is open. */
   release(micros: number): void {
     if (!this.#connection.established || this.link.blocked || this.#waiting.length === 0) return;
     const waiting = this.#waiting;
@@ -220,7 +218,7 @@ export class StreamEnd implements FrameStream {
     for (const item of waiting) this.#travel(item);
   }
 
-  /** Hands over what has arrived, if somebody listens. */
+  /** Delivers the received frames, if there is a listener. */
   pump(): void {
     if (!this.accepted) return;
     for (let next = this.#arrived[0]; next !== undefined; next = this.#arrived[0]) {
@@ -238,7 +236,7 @@ export class StreamEnd implements FrameStream {
   }
 
   #push(item: Item): void {
-    // An end that has finished takes nothing any more.
+    // A finished end accepts no more data.
     if (this.#ended || (this.other.finished && this.other.owner !== undefined))
       this.#traceFrame(item, 'lost');
     else if (!this.#connection.established || this.link.blocked || this.#waiting.length > 0)
@@ -250,12 +248,12 @@ export class StreamEnd implements FrameStream {
     const { scheduler } = this.#connection.context.world;
     const bytes = item.kind === 'frame' ? item.frame.byteLength : 0;
     const ownMicros = scheduler.nowMicros + this.link.delayMicros(bytes);
-    // What was lost in front holds up what comes behind it.
+    // Head-of-line blocking.
     const atMicros = Math.max(ownMicros, this.#lastArrivalMicros);
     if (item.kind === 'frame') {
       const { late } = this.link;
       if (item.sentMicros < scheduler.nowMicros) item.late = 'waited for the link';
-      else item.late = atMicros > ownMicros ? 'behind one that is late' : late;
+      else item.late = atMicros > ownMicros ? 'behind a late frame' : late;
     }
     this.#lastArrivalMicros = atMicros;
     this.#travelling.push(item);
@@ -266,7 +264,7 @@ export class StreamEnd implements FrameStream {
     const { world, wire } = this.#connection.context;
     this.#lastArrivalMicros = Math.max(this.#lastArrivalMicros, atMicros);
     const kind = item.kind === 'frame' ? eventKind.frame : eventKind.stream;
-    // Whatever becomes of the order of events, items arrive in the order in which they were sent.
+    // Items arrive in send order, regardless of the order of their events.
     item.event = world.scheduler.at(atMicros, this.other.owner ?? wire, kind, () => {
       const first = this.#travelling.shift();
       if (first !== undefined) this.other.#arrive(first);
@@ -303,7 +301,7 @@ export class StreamEnd implements FrameStream {
     });
   }
 
-  /** Something was sent to an end that is gone: its machine says so, if it can. */
+  /** Handles data sent to a vanished end, whose machine responds with a reset if it can. */
   #findOut(afterMicros: number): void {
     const { world, isUp } = this.#connection.context;
     const { nowMicros } = world.scheduler;
@@ -322,11 +320,11 @@ export class StreamEnd implements FrameStream {
     this.finished = true;
     this.#discardIncoming();
     this.#connection.trace(this, this.#closing || error === undefined ? 'closed' : error.message);
-    // An end that broke by itself sends nothing more, and answers nothing.
+    // An end that failed locally stops sending and responding.
     if (!this.#closing) {
       this.#dropWaiting();
       this.#ended = true;
-      // What would have told the other end may have been dropped just now.
+      // The reset for the other end may just have been dropped.
       if (this.#travelling.every(({ kind }) => kind === 'frame')) this.other.loseTouch(0);
     }
     this.#overIfFinished();
@@ -357,7 +355,7 @@ export class StreamEnd implements FrameStream {
     if (this.owner !== undefined) this.#connection.later(0, this.owner, eventKind.stream, task);
   }
 
-  /** `this` is the end that sent it. */
+  /** Must be called on the sending end. */
   #traceFrame(item: Item, direction: 'sent' | 'arrived' | 'lost'): void {
     const { trace, scheduler } = this.#connection.context.world;
     const { names } = this.#connection;

@@ -1,4 +1,4 @@
-/** A world for tests of its parts: virtual time, chance from one seed, and a trace that can be looked at. */
+/** A minimal world for unit tests, with virtual time, seeded randomness and an inspectable trace. */
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { EventOwner, Scheduler } from '../kernel/scheduler.ts';
@@ -6,7 +6,7 @@ import type { TraceEntry } from '../kernel/trace.ts';
 import type { DiskWeather, NetworkWeather } from '../plan/seed-plan.ts';
 import { eventKind, type World } from './world.ts';
 
-/** Nothing goes wrong by itself. */
+/** A network without random faults. */
 export const calmNetwork: NetworkWeather = {
   latencyMin: 100,
   latencyMax: 400,
@@ -52,7 +52,7 @@ export class TestWorld implements World {
     return new SeededRandom(sum >>> 0);
   };
 
-  /** Lets so much virtual time pass. */
+  /** Advances virtual time. */
   async pass(ms: number): Promise<void> {
     const { scheduler } = this;
     let over = false;
@@ -62,7 +62,7 @@ export class TestWorld implements World {
     await scheduler.run(() => over);
   }
 
-  /** Lets time pass until the condition holds; throws after a minute of it. */
+  /** Advances time until the condition holds. Throws after one virtual minute. */
   async until(condition: () => boolean, what: string): Promise<void> {
     for (let i = 0; i < 60_000; i++) {
       await this.pass(1);
@@ -71,7 +71,7 @@ export class TestWorld implements World {
     throw new Error(`a minute passed without ${what}`);
   }
 
-  /** What the promise becomes, with time passing meanwhile. */
+  /** Advances time until the promise settles, and returns its result. */
   async outcome<T>(promise: Promise<T>): Promise<T> {
     let settled = false;
     const settle = (): void => {

@@ -1,10 +1,10 @@
-/** What every part of a simulated world shares. */
+/** The state that all parts of a simulation share. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { Scheduler } from '../kernel/scheduler.ts';
 import type { Trace } from '../kernel/trace.ts';
 
-/** Kinds of events, folded into the hash; numbers below 64. */
+/** Event kinds, which are mixed into the hash. Values must be below 64. */
 export const eventKind = {
   timer: 1,
   tick: 2,
@@ -21,6 +21,6 @@ export const eventKind = {
 export interface World {
   readonly scheduler: Scheduler;
   readonly trace: Trace | undefined;
-  /** A stream of chance of its own for each name: what one part draws does not move what another gets. */
+  /** Returns an independent random stream for each name, so that components don't affect each other's draws. */
   readonly randomFor: (name: string) => SeededRandom;
 }

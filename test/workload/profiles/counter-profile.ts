@@ -1,6 +1,6 @@
 /**
- * Adds to counters of linearizable keys by running totals. What has no answer is sent again through other nodes, and so is now and then a message of
- * long ago. To one key it adds without any of that, each time once. `running-totals` knows what must be left.
+ * Adds to linearizable counters with running totals. The client retries through other nodes and occasionally resends an old
+ * message. On one key it uses plain additions without retries. `running-totals` checks the results.
  */
 
 import type { Change, RunningTotal, UpdateRequest, UpdateResponse } from '../../../src/gen/kindred/v1/kv.ts';
@@ -12,15 +12,15 @@ import { keyOf } from '../intended-operation.ts';
 import type { KnownKey } from '../known-key.ts';
 import { anotherNode, drawRequestId, drawTimeoutMs, pickKey, pickNode } from '../operation-draw.ts';
 
-/** Here nothing makes up for an addition that was lost. */
+/** The key without running totals, where later calls can't make up for a lost addition. */
 export const plainKey = 'plain';
 const attemptsMax = 4;
 const lateMessagePercent = 25;
 
-/** What a client knows of its row in a counter. */
+/** A client's view of its row in a counter. */
 interface Row {
   readonly writerId: Uint8Array;
-  /** All that was counted for certain. */
+  /** The acknowledged total. */
   total: number;
   readonly sent: RunningTotal[];
 }
@@ -56,7 +56,7 @@ async function beginRow(calls: ClientCalls, known: KnownKey): Promise<void> {
   const result = await send(calls, known, first, { through: pickNode(calls), isRetry: false });
   if (result.kind === 'failed') return;
   const { writerId } = result.response;
-  if (writerId === undefined) throw new Error('a client that has no writer_id was given none');
+  if (writerId === undefined) throw new Error('the server did not assign a writer_id');
   rows.set(known, { writerId, total: 0, sent: [] });
 }
 

@@ -1,6 +1,6 @@
 /**
- * Reads and writes linearizable keys, most writes with a condition, and sends what has no answer again through other nodes. `linearizable-keys`
- * searches an order that explains all answers.
+ * Reads and writes linearizable keys, usually with a condition, and retries through other nodes. `linearizable-keys` checks the
+ * results.
  */
 
 import type { GetResponse, PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
@@ -15,7 +15,7 @@ import { anotherNode, drawRequestId, drawTimeoutMs, pickKey, pickNode } from '..
 const attemptsMax = 4;
 const pollTimeoutMs = 100;
 
-/** What a client has seen of a key last. */
+/** The last state of a key that a client saw. */
 interface Seen {
   readonly state: KeyState;
   readonly revision: number;
@@ -34,12 +34,12 @@ export async function linearizerTurn(calls: ClientCalls): Promise<void> {
   else await write(calls, known, 'touch');
 }
 
-/** Reads all the time, and waits for no answer for long: a node that cannot tell is no reason to stop. */
+/** Reads continuously with a short timeout, so that an unresponsive node doesn't stall the client. */
 export async function pollerTurn(calls: ClientCalls): Promise<void> {
   await readKey(calls, pickKey(calls), pickNode(calls), pollTimeoutMs);
 }
 
-/** Reads the key, and writes down what came. Resolves to whether there was an answer. */
+/** Reads the key and records the result. Returns true if the read succeeded. */
 export async function readKey(
   calls: ClientCalls,
   known: KnownKey,
@@ -78,13 +78,13 @@ async function write(calls: ClientCalls, known: KnownKey, kind: 'put' | 'delete'
     const result = await send(calls, known, { ...asked, seen, options: how }, through);
     if (result.kind === 'applied') {
       seenOf.set(known, { state: kind === 'touch' ? seen.state : written, revision: result.revision });
-      // A touch keeps what was there, and does not say what that was.
+      // A touch keeps the current value without returning it.
       if (kind === 'touch') seenOf.delete(known);
       end(calls, log, result);
       return;
     }
     if (result.kind === 'shows') {
-      // A "no" speaks of the last message alone: one that was sent before may still take effect.
+      // A rejection covers only the last attempt. An earlier attempt may still take effect.
       if (attempt > 1 && !isFinal) {
         const last = begin(calls, known, asked, sentMs);
         end(calls, last, { kind: 'shows', state: result.state });
@@ -149,7 +149,7 @@ function outcomeOf(
   if (result.kind === 'failed') return failureOf(result);
   const { applied, revision = 0, current } = result.response;
   if (applied === true) return { kind: 'applied', revision };
-  if (current === undefined) throw new Error('a refused write did not show what is there');
+  if (current === undefined) throw new Error('a rejected write did not return the current state');
   return { kind: 'shows', ...stateOf(current) };
 }
 

@@ -1,4 +1,4 @@
-/** Profiles whose turn is many operations in one call: `batcher` and `streamer`. */
+/** The profiles that send many operations in one call: `batcher` and `streamer`. */
 
 import { itemRequestId } from '../../../src/api/key-value/batch.ts';
 import type { ClientCalls, Reply } from '../client-calls.ts';
@@ -37,7 +37,7 @@ export async function batcherTurn(calls: ClientCalls): Promise<void> {
   await writeBatch(calls, keys);
 }
 
-/** One request id covers a batch, which may then be sent again as it was. */
+/** A batch has one request ID, so it can be retried unchanged. */
 async function writeBatch(calls: ClientCalls, keys: readonly KnownKey[]): Promise<void> {
   const { random } = calls;
   const batchId = random.percent(50) ? drawRequestId(calls) : undefined;
@@ -76,7 +76,7 @@ function isFailed(reply: Reply): reply is Extract<Reply, { kind: 'failed' }> {
   return reply.kind === 'failed';
 }
 
-/** Operations of all kinds on one stream, several at one key among them. */
+/** Sends mixed operations on one stream, including several on the same key. */
 export async function streamerTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   if (await resolveOne(calls)) return;
@@ -107,7 +107,7 @@ function streamed(calls: ClientCalls, known: KnownKey): IntendedRead | IntendedW
   });
 }
 
-/** With repetitions, and no more than the client may still do. */
+/** Picks keys with replacement, up to the client's remaining operations. */
 function drawKeys(calls: ClientCalls): KnownKey[] {
   const count = Math.max(1, Math.min(calls.random.between(2, itemsMax), calls.remaining));
   return Array.from({ length: count }, () => pickKey(calls));

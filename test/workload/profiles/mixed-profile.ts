@@ -1,4 +1,4 @@
-/** `mixed`: a little of all, and what no well-behaved client does. */
+/** The `mixed` profile, which combines the other profiles and adds invalid requests. */
 
 import type { ClientCalls } from '../client-calls.ts';
 import { drawRead, drawWrite, pickKey, pickNode, weighted } from '../operation-draw.ts';
@@ -28,7 +28,7 @@ export async function mixedTurn(calls: ClientCalls): Promise<void> {
   await weighted(calls.random, turns)(calls);
 }
 
-/** Sends the context of another key, or a damaged one: it must be refused, or values vanish that nobody has seen. */
+/** Sends a corrupt context or another key's context. The server must reject it, or unread values would be lost. */
 async function badContextTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
@@ -62,7 +62,7 @@ async function badContextTurn(calls: ClientCalls): Promise<void> {
   await calls.write(write, pickNode(calls));
 }
 
-/** A reader that cannot take siblings: it is told the context, and writes over them. */
+/** Acts as a reader that can't handle siblings, and overwrites them using the context from the error. */
 async function oneVersionTurn(calls: ClientCalls): Promise<void> {
   const known = pickKey(calls);
   const reply = await calls.read(drawRead(calls, known, { failsOnConflict: true }), pickNode(calls));

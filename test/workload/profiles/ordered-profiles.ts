@@ -1,4 +1,4 @@
-/** Profiles that promise themselves an order: `register` (one writer a key, at QUORUM) and `session` (`min_context`). */
+/** The profiles with ordering guarantees: `register` (one writer per key, at QUORUM) and `session` (`min_context`). */
 
 import type { ClientCalls } from '../client-calls.ts';
 import type { IntendedWrite } from '../intended-operation.ts';
@@ -15,8 +15,8 @@ import {
 import { orElseAtAny, writePersistently } from '../retry.ts';
 
 /**
- * The only writer of its keys, with contexts, all at QUORUM. Reads run beside its writes, through other nodes, so that there
- * is an order to be found. After an outcome that it could not tell it reads before it writes again.
+ * Acts as the only writer of its keys, using contexts at QUORUM, while it reads concurrently through other nodes. After an unknown
+ * outcome, it reads before it writes again.
  */
 export async function registerTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
@@ -48,7 +48,7 @@ export async function registerTurn(calls: ClientCalls): Promise<void> {
   }
 }
 
-/** Quorum reads at about the same time. */
+/** Sends concurrent quorum reads. */
 async function readBeside(calls: ClientCalls, known: KnownKey, count: number): Promise<void> {
   const reads: Promise<unknown>[] = [];
   for (let i = 0; i < count; i++) {
@@ -59,8 +59,8 @@ async function readBeside(calls: ClientCalls, known: KnownKey, count: number): P
 }
 
 /**
- * Weak levels, and every read must include what this client has seen: read your writes, monotonic reads, writes follow
- * reads. Every write has the context of the answer before it, so that what it has seen only grows.
+ * Uses weak levels with `min_context` to test read-your-writes, monotonic reads and writes-follow-reads. Each write sends the
+ * previous response's context, so the context only grows.
  */
 export async function sessionTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
@@ -92,7 +92,7 @@ export async function sessionTurn(calls: ClientCalls): Promise<void> {
   const atAny = (): IntendedWrite => drawWrite(calls, known, { action, causality, level: 'any' });
   const reply = await orElseAtAny(calls, first, atAny, through);
   if (reply.kind === 'failed' || random.percent(40)) return;
-  // At once, before the other replicas have it.
+  // Read immediately, before the other replicas have the write.
   const read = drawRead(calls, known, { level: 'one', minContext: reply.context });
   await calls.read(read, pickNode(calls));
 }

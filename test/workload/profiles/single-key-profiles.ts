@@ -1,4 +1,4 @@
-/** Profiles whose turn is one key, and one or two operations: `merger`, `blind`, `retrier`, `deleter`, `expirer`. */
+/** The profiles that use one key per step: `merger`, `blind`, `retrier`, `deleter` and `expirer`. */
 
 import type { ClientCalls, Reply } from '../client-calls.ts';
 import type { HeldContext } from '../history-recorder.ts';
@@ -16,10 +16,10 @@ import {
 } from '../operation-draw.ts';
 import { isNotApplied, mayPass, orElseAtAny, retryPauseMs, writePersistently, writeTwice } from '../retry.ts';
 
-/** One turn of a client. */
+/** One step of a client. */
 export type Turn = (calls: ClientCalls) => Promise<void>;
 
-/** Reads what is there and puts one value over all of it. */
+/** Reads the key and replaces all siblings with one value. */
 export async function resolve(calls: ClientCalls, known: KnownKey): Promise<void> {
   const read = await calls.read(
     drawRead(calls, known, { level: 'quorum', timeoutMs: 2_000 }),
@@ -34,7 +34,7 @@ export async function resolve(calls: ClientCalls, known: KnownKey): Promise<void
   await calls.write(put, pickNode(calls));
 }
 
-/** Reads, then writes with the context; now and then with one that is behind. */
+/** Reads, then writes with the context, or occasionally with a stale one. */
 export async function mergerTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
@@ -42,16 +42,16 @@ export async function mergerTurn(calls: ClientCalls): Promise<void> {
   if (random.percent(25)) return;
   const behind = random.percent(12) && known.earlier.length > 0 ? random.pick(known.earlier) : undefined;
   const context = behind ?? (read.kind === 'done' ? read.context : known.latest);
-  // Somebody thinks about what was read.
+  // Simulate think time.
   if (random.percent(30)) await calls.pause(random.between(1, 40));
   const again = await writeAnew(calls, known, context);
-  // What the answer covers is what this writer goes on from.
+  // Continue from the context in the write's response.
   if (again.kind === 'done' && random.percent(25)) {
     await calls.write(drawWrite(calls, known, { causality: withContext(again.context) }), pickNode(calls));
   }
 }
 
-/** A put without request id: after a refusal that passes it is written once more, as another write. */
+/** Sends a put without a request ID. After a transient rejection, it tries once more as a new write. */
 async function writeAnew(
   calls: ClientCalls,
   known: KnownKey,
@@ -68,12 +68,11 @@ async function writeAnew(
   return calls.write(drawWrite(calls, known, { causality }), pickNode(calls));
 }
 
-/** Only looks. */
 export async function readerTurn(calls: ClientCalls): Promise<void> {
   await calls.read(drawRead(calls, pickKey(calls)), pickNode(calls));
 }
 
-/** Writes without having read, and reads at times. */
+/** Writes without a context, and occasionally reads. */
 export async function blindTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
@@ -91,14 +90,14 @@ export async function blindTurn(calls: ClientCalls): Promise<void> {
   const { causality } = put;
   const atAny = (): IntendedWrite => drawWrite(calls, known, { causality, level: 'any' });
   const reply = await orElseAtAny(calls, first, atAny, through);
-  // KEY_EXISTS and the like come with the context of what is there: to put over it needs no read.
+  // Errors such as KEY_EXISTS include the current context, so no read is needed.
   const token = reply.kind === 'failed' ? reply.detail?.context : undefined;
   if (token === undefined || token.length === 0 || random.percent(50)) return;
   const context = calls.recorder.open(known.name, token);
   await calls.write(drawWrite(calls, known, { causality: withContext(context) }), pickNode(calls));
 }
 
-/** Every write has a request id and is sent until it is done, or to two nodes from the start. */
+/** Writes with a request ID, and either retries until it succeeds or sends to two nodes at once. */
 export async function retrierTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
@@ -126,16 +125,16 @@ export async function retrierTurn(calls: ClientCalls): Promise<void> {
   else await writePersistently(calls, intended);
 }
 
-/** Gives a write up early, sends it again through another node, and replaces it with the context of that answer. */
+/** Abandons a write early, retries it through another node, and then replaces it using the retry's context. */
 async function replaceRetried(calls: ClientCalls, intended: IntendedWrite): Promise<void> {
   const { random } = calls;
   const { known } = intended;
   const first = pickNode(calls);
   const put = { ...intended, timeoutMs: random.between(1, 8) };
-  // Its answer is not waited for: what it made may still be on its way when its successor is written.
+  // Don't wait, so that this attempt may still be in flight when it is superseded.
   const givenUp = calls.write(put, first);
   if (random.percent(50)) await calls.pause(put.timeoutMs);
-  // The very same write, with more patience.
+  // Retry the same write with a longer timeout.
   const reply = await writePersistently(calls, { ...put, timeoutMs: 2_000 }, anotherNode(calls, first));
   if (reply.kind === 'done') {
     const action = random.percent(80) ? 'put' : 'delete';
@@ -145,7 +144,7 @@ async function replaceRetried(calls: ClientCalls, intended: IntendedWrite): Prom
   await givenUp;
 }
 
-/** Deletes, and creates again. */
+/** Deletes and recreates a key. */
 export async function deleterTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
@@ -166,12 +165,12 @@ export async function deleterTurn(calls: ClientCalls): Promise<void> {
   const reply = await writePersistently(calls, deletion);
   if (random.percent(35)) await calls.read(drawRead(calls, known), pickNode(calls));
   if (reply.kind === 'failed' || random.percent(50)) return;
-  // The re-creation goes over the deletion that it knows of.
+  // The new value supersedes the deletion.
   const again = drawWrite(calls, known, { causality: { kind: 'context', context: reply.context } });
   await calls.write(again, pickNode(calls));
 }
 
-/** Puts with a lifetime, lengthens and shortens it, and reads about when it ends. */
+/** Writes with a TTL, changes the TTL, and reads around the expiry time. */
 export async function expirerTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);

@@ -1,7 +1,7 @@
 /**
- * Changes values that merge by themselves. Each addition counts in three counters and adds a member that no other has, all in one call, so
- * that the members say what the counters should. What comes back without an answer is sent again, as clients do. Now and then one of the
- * counters is removed. `updates-count` knows what must be left.
+ * Updates CRDTs. Each addition increments three counters and adds a unique set member in one call, so the members determine the
+ * expected counts. The client retries calls that get no response, and occasionally removes one counter. `updates-count` checks the
+ * results.
  */
 
 import type { Change, UpdateRequest } from '../../../src/gen/kindred/v1/kv.ts';
@@ -13,11 +13,11 @@ import type { KnownKey } from '../known-key.ts';
 import { anotherNode, drawRequestId, drawTimeoutMs, pickKey, pickNode } from '../operation-draw.ts';
 
 const removalPercent = 10;
-/** Removals that affect only what the addition right before them has shown. Their node may not have heard of that yet. */
+/** The share of removals that use the previous addition's context, which their node may not have seen yet. */
 const contextPercent = 50;
 const attemptsMax = 4;
 
-/** A key that is deleted and expires. Only what holds for all records is checked of it. */
+/** A key that gets deleted and expires. Only the generic record checks apply to it. */
 export const fleetingKey = 'fleeting';
 
 export async function updaterTurn(calls: ClientCalls): Promise<void> {
@@ -37,7 +37,7 @@ export async function updaterTurn(calls: ClientCalls): Promise<void> {
   await update(calls, known, through, isRemoval ? undefined : calls.nextValue(), undefined);
 }
 
-/** Adds the member, or removes the counter. Returns the context of the answer, if there was one. */
+/** Adds the member or removes the counter. Returns the response's context, if any. */
 async function update(
   calls: ClientCalls,
   known: KnownKey,
@@ -63,7 +63,7 @@ async function update(
       return result.response.context;
     }
     const isCertain = result.detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
-    // Of several attempts an earlier one may have been applied.
+    // After a retry, an earlier attempt may have been applied.
     if (isCertain && attempt === 1) {
       recorder.endUpdate(log, 'not-applied');
       return undefined;
