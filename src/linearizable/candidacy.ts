@@ -1,6 +1,6 @@
 /**
- * How this node takes a round of one partition (phase 1 of Paxos), and what it knows of the rounds of others. Only the speed depends
- * on when it tries and when it holds back.
+ * Runs this node's elections for one partition (Paxos phase 1) and tracks other nodes' ballots. Election timing affects only
+ * performance.
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
@@ -12,13 +12,13 @@ import type { Timers } from '../env/env.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
 
 export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'client'> {
-  /** This process, as it presents itself when it asks for promises. */
+  /** The identity that this process sends in prepare requests. */
   readonly leader: Leader;
   readonly promises: { get(place: KeyPartition): PartitionPromise };
   readonly timers: Timers;
 }
 
-/** A question to all owners. `onRejected` is called after `heard`. */
+/** A request to all acceptors. `onRejected` is called after `heard`. */
 export type Query = Omit<OwnersQueryOptions, 'onRejected' | 'onCorrupt' | 'onOwnFailure'> & {
   readonly onRejected?: OwnersQueryOptions['onRejected'];
 };
@@ -28,15 +28,15 @@ type Ask = (query: Query, done: (shown: Shown) => void) => void;
 interface Round {
   readonly round: number;
   readonly leader: Leader | undefined;
-  /** A majority is known to have promised it to that leader. */
+  /** True if a majority is known to have promised the ballot to that leader. */
   readonly isWon?: boolean;
 }
 
 const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
-/** This long after the first refusal a round is given up, because the former leader may stand still. */
+/** An election is abandoned this long after the first rejection, because the previous leader may be hung. */
 const afterRejectionMs = 50;
-/** The loser of a tie gives the winner this long to take the next round. */
+/** The loser of a tie gives the winner this long to take the next ballot. */
 const afterTieMs = 200;
 const noKey = new Uint8Array(0);
 const noRound: Round = { round: 0, leader: undefined };
@@ -44,7 +44,7 @@ const noRound: Round = { round: 0, leader: undefined };
 export class Candidacy {
   readonly #parts: CandidacyParts;
   readonly #place: KeyPartition;
-  /** The greatest round that owners have reported, apart from this node's own store. */
+  /** The highest ballot reported by other acceptors. */
   #heard = noRound;
   #restsUntilMs = 0;
 
@@ -53,7 +53,7 @@ export class Candidacy {
     this.#place = place;
   }
 
-  /** The newest round that this node knows of, with its leader if that is another node that can be reached. */
+  /** The highest known ballot, with its leader if that is another reachable node. */
   get knownLeader(): KnownLeader {
     const { owners, self, client, promises } = this.#parts;
     const own = promises.get(this.#place);
@@ -68,7 +68,7 @@ export class Candidacy {
     };
   }
 
-  /** Whether this node lets others lead now. */
+  /** True while this node stays out of elections. */
   get isResting(): boolean {
     return this.#parts.clock.monotonicMs() < this.#restsUntilMs;
   }
@@ -77,15 +77,15 @@ export class Candidacy {
     this.#restsUntilMs = this.#parts.clock.monotonicMs() + durationMs;
   }
 
-  /** An owner has refused a question, because it has promised this round. */
+  /** Records that an acceptor rejected a request because it has promised this ballot. */
   heard(round: number, leader: Leader | undefined): void {
     const { round: known, isWon = false } = this.#heard;
     if (round > known || (round === known && leader !== undefined && !isWon)) this.#heard = { round, leader };
   }
 
   /**
-   * Resolves with the result of `onTaken`, or with `undefined` if this node gets no round. `onTaken` is called right after a check
-   * that the owners are unchanged.
+   * Runs an election. Resolves with the result of `onTaken`, or with `undefined` if this node doesn't win. `onTaken` is called
+   * immediately after checking that the acceptors are unchanged.
    */
   async take(
     ask: Ask,
@@ -96,8 +96,8 @@ export class Candidacy {
       const groups = owners.groupsOf(this.#place);
       const round = Math.max(this.knownLeader.round, owners.roundsFrom) + 1;
       if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
-      // Owners that promise a round in vain can no longer copy older records from each other, and there might be no leader to
-      // write these records again.
+      // A failed election still leaves promises that keep acceptors from copying older records, and there might be no leader to
+      // rewrite them.
       if (!this.#isMajorityThere(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
@@ -113,7 +113,7 @@ export class Candidacy {
     const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
-      /** The stores of rivals, by the owners that have promised them this same round. */
+      /** Maps each acceptor to the rival store that it promised this same ballot to. */
       const rivals = new Map<number, number>();
       const onRejected: Query['onRejected'] = (promised, rival, owner) => {
         timers.after(afterRejectionMs, () => resolve(undefined));
@@ -126,15 +126,15 @@ export class Candidacy {
     });
   }
 
-  /** Whether this node asks for a later round by itself, after it did not get this one. */
+  /** Returns true if this node should try a higher ballot after losing this one. */
   #triesAgain(round: number): boolean {
     const known = this.knownLeader;
-    // It gives way to a living node that has won this round, or has asked for a later one.
+    // Defer to a live node that has won this ballot or requested a higher one.
     if (known.round > round || (this.#heard.round === round && this.#heard.isWon === true))
       return known.node === undefined;
     const rival = this.#heard.round === round ? this.#heard.leader : undefined;
     if (rival === undefined) return false;
-    // Two owners have promised the round to themselves. If both went on, they would tie again.
+    // Two acceptors promised the ballot to themselves. If both retried, they would tie again.
     if (this.#parts.leader.store < rival.store) return true;
     this.rest(afterTieMs);
     return false;

@@ -6,7 +6,7 @@ import { KeyCollection } from './key-collection.ts';
 
 const hourMs = 3_600_000;
 
-/** A leader looks at a key that was written in its round, when that is more than an hour old. Returns why it has ceased to lead. */
+/** Runs collection on a key written in the current ballot, once that ballot is over an hour old. Returns why the term ended. */
 async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> {
   const { coordinator, leaders, parts, env, ends } = leadingNode({ others: holdingOwners() });
   const { request, recordKey, bucket } = putOperation;
@@ -21,7 +21,7 @@ async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> 
   return ends;
 }
 
-test('a leader begins another round for its own deletions, and not for values that will expire', async () => {
+test('a leader takes a new ballot for its own tombstones, but not for live values with a TTL', async () => {
   expect(await endsAfterLook({ value: undefined, expiresAt: undefined })).toEqual(['renewed']);
   expect(await endsAfterLook({ value: Uint8Array.of(1), expiresAt: 2 ** 52 })).toEqual([]);
 });

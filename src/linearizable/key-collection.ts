@@ -1,6 +1,6 @@
 /**
- * Makes owners of linearizable keys forget deletions, and deletes expired values that nobody has read. The leader does this, or
- * the node that is to lead.
+ * Garbage-collects linearizable tombstones, and deletes expired values that no client has read. Runs on the leader or the preferred
+ * leader.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -26,22 +26,21 @@ export interface KeyCollectionDependencies {
 }
 
 const collectMsMax = 5_000;
-/** A leader with deletions to collect begins another round this often. */
+/** How often a leader with tombstones to collect takes a new ballot. */
 const roundMsMin = 3_600_000;
 
 export class KeyCollection {
   readonly #deps: KeyCollectionDependencies;
   readonly #roundMsMin: number;
 
-  /** `graceMs`: of tombstones. */
   constructor(dependencies: KeyCollectionDependencies, { graceMs }: { readonly graceMs: number }) {
     this.#deps = dependencies;
     this.#roundMsMin = Math.min(roundMsMin, graceMs);
   }
 
   /**
-   * `isForgettable`: whether all owners have held the deletion for long enough. What fails is tried again at the next look.
-   * Rejects with EngineError.
+   * `isForgettable` is true if all acceptors have held the tombstone long enough. The next pass retries failures. Rejects with
+   * EngineError.
    */
   async collect(
     { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
@@ -59,7 +58,7 @@ export class KeyCollection {
       // During a membership change, nodes other than the replicas may hold the key.
       if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
-      // Values that are alive and will expire one day need no other round.
+      // Only tombstones need a new ballot. Live values with a TTL don't.
       isOfThisRound = !isLater && deletion.value === undefined;
       return isLater;
     };

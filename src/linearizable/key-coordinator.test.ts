@@ -14,22 +14,22 @@ import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
 const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };
 
-test('a write that a majority has is done', async () => {
+test('a write succeeds once a majority has stored it', async () => {
   const { coordinator } = leadingNode({ others: () => done });
   expect(await coordinator.execute(put)).toMatchObject({ kind: 'written', report: { acked: 2 } });
 });
 
-test('the outcome of a write is unknown when another node takes the lead while it is under way', async () => {
+test('the outcome of a write is unknown if the leader is replaced while it is in flight', async () => {
   const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'store' ? rejected : done) });
   await expect(coordinator.execute(put)).rejects.toMatchObject({ failure: { kind: 'contention' } });
 });
 
-test('and when the other owners say nothing until the deadline', async () => {
+test('the outcome of a write is unknown if the other acceptors do not respond by the deadline', async () => {
   const { coordinator, env } = leadingNode({ others: ({ kind }) => (kind === 'store' ? undefined : done) });
   const failed = expect(coordinator.execute(put)).rejects.toMatchObject({
     failure: { kind: 'quorum-timeout', outcome: 'unknown', isIdKept: false },
   });
-  // What is asked of the disk and of the others comes back in ticks of its own.
+  // The disk and the peers respond in later event-loop iterations.
   await new Promise((resolve) => setImmediate(resolve));
   env.advance(1_000);
   await failed;
@@ -37,18 +37,18 @@ test('and when the other owners say nothing until the deadline', async () => {
 
 test('without a majority nothing is sent', async () => {
   const { coordinator, leaders } = leadingNode({
-    others: () => expect.unreachable('nobody is asked'),
+    others: () => expect.unreachable('no acceptor should be called'),
     isUp: (node) => node === 'n1',
   });
   await expect(coordinator.execute(put)).rejects.toMatchObject({
     failure: { kind: 'not-enough-replicas', required: 2, alive: 1 },
   });
-  // Upkeep does not promise a round in vain, either.
+  // Background repair doesn't start a hopeless election either.
   const place = coordinator.keyOf(put.recordKey, 3);
   expect(await leaders.of(place).ready(0)).toEqual({ node: undefined, round: 0 });
 });
 
-test('a leader whose own store has missed a write does not go on from what that store holds', async () => {
+test('a leader whose own store missed a write does not build on the stale record', async () => {
   let isBroken = false;
   const { coordinator, env, ends } = leadingNode({
     others: holdingOwners(),
@@ -69,7 +69,7 @@ test('a leader whose own store has missed a write does not go on from what that 
   expect(missed).toMatchObject({ kind: 'written', revision: seen?.revision });
 });
 
-test('a leader resigns when its own disk is far behind the others', async () => {
+test('a leader steps down when its own disk falls far behind', async () => {
   let isDiskBehind = false;
   const { coordinator, ends } = leadingNode({ others: holdingOwners(), isDiskBehind: () => isDiskBehind });
   await coordinator.execute(put);
@@ -80,12 +80,12 @@ test('a leader resigns when its own disk is far behind the others', async () => 
   expect(ends).toEqual(['own-disk']);
 });
 
-/** And whom the leader names when it is asked for the key. */
+/** The last column is the leader that the node reports afterward. */
 test.each<[string, AskedResponse, string | undefined]>([
-  ['have damaged records', { kind: 'damaged', damage: 1 }, 'n1'],
+  ['have corrupt records', { kind: 'damaged', damage: 1 }, 'n1'],
   ['are too busy', { kind: 'busy' }, 'n1'],
   ['cannot be reached', { kind: 'unanswered', isSent: false }, undefined],
-])('a leader that cannot read a key because the owners %s', async (_why, response, node) => {
+])('a leader cannot read a key because the acceptors %s', async (_why, response, node) => {
   const { coordinator, ends } = leadingNode({ others: ({ kind }) => (kind === 'show' ? response : done) });
   const request = { ...put.request, change: undefined };
   await expect(coordinator.execute({ ...put, request, passedOn })).rejects.toMatchObject({
@@ -94,7 +94,7 @@ test.each<[string, AskedResponse, string | undefined]>([
   expect(ends).toEqual([]);
 });
 
-test('a leader that is outbid while it reads a key names the new one', async () => {
+test('a leader that is preempted during a read reports the new leader', async () => {
   const outbid: AskedResponse = { kind: 'refused', round: 9, leader: { store: 2, process: 1 } };
   const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'show' ? outbid : done) });
   await expect(coordinator.execute({ ...put, passedOn })).rejects.toMatchObject({
@@ -102,7 +102,7 @@ test('a leader that is outbid while it reads a key names the new one', async () 
   });
 });
 
-test('a call that had little time and ran out of it costs the leader its place only after a second of silence', async () => {
+test('after a short call times out, the leader is replaced only after a second of silence', async () => {
   const asked: string[] = [];
   const leader = { store: 2, process: 1 };
   const { coordinator, env } = leadingNode({
@@ -127,7 +127,7 @@ test('a call that had little time and ran out of it costs the leader its place o
   expect(asked.slice(2)).not.toContain('n2 0');
 });
 
-/** One other owner stands still. The other one has promised round 1 to a rival, and grants any later round. */
+/** One peer is hung. The other has promised ballot 1 to a rival, and grants any higher ballot. */
 async function afterTie(rivalStore: number) {
   let asked = 0;
   const { leaders, coordinator, env } = leadingNode({
@@ -149,11 +149,11 @@ async function afterTie(rivalStore: number) {
   return { first, partition, env };
 }
 
-test('of two owners that ask for the same round, the one with the smaller store takes the next soon', async () => {
+test('after a tie, the acceptor with the smaller replica ID quickly takes the next ballot', async () => {
   expect((await afterTie(2)).first).toMatchObject({ round: 2, groups: [[1, 2, 3]] });
 });
 
-test('an owner that asks for a round which a rival has won names the rival', async () => {
+test('an acceptor that requests a ballot that a rival has won reports the rival as the leader', async () => {
   const lost: AskedResponse = { kind: 'refused', round: 1, leader: { store: 2, process: 1 } };
   const { leaders, coordinator } = leadingNode({
     others: (query) => (query.kind === 'promise' && query.round === 1 ? lost : done),
@@ -163,7 +163,7 @@ test('an owner that asks for a round which a rival has won names the rival', asy
   expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
 });
 
-test('the loser of such a tie holds back for a moment', async () => {
+test('the loser of a tie briefly stays out of elections', async () => {
   const { first, partition, env } = await afterTie(0);
   expect(first).toEqual({ node: undefined, round: 1 });
   expect(await partition.ready(1)).toEqual({ node: undefined, round: 1 });
@@ -171,7 +171,7 @@ test('the loser of such a tie holds back for a moment', async () => {
   expect(await partition.ready(1)).toMatchObject({ round: 2, groups: [[1, 2, 3]] });
 });
 
-test('where not all owners have heard of a touch, a read of what is newest shows it', async () => {
+test('a read of the newest record sees a touch that not all acceptors have stored', async () => {
   const written = {
     ...absentSince(0),
     stamp: stampOf(1, 1),
@@ -190,7 +190,7 @@ test('where not all owners have heard of a touch, a read of what is newest shows
   expect(read).toMatchObject({ kind: 'unchanged', state: { stamp: touched.stamp } });
 });
 
-test('a round ends when the cluster map leaves it out', async () => {
+test('a term ends when the cluster map raises the lower bound past its ballot', async () => {
   let roundsFrom = 0;
   const { coordinator, ends } = leadingNode({ others: holdingOwners(), roundsFrom: () => roundsFrom });
   await coordinator.execute(put);
@@ -200,7 +200,7 @@ test('a round ends when the cluster map leaves it out', async () => {
   expect(roundOf(revision)).toBe(101);
 });
 
-test('requests that wait for the first voters leave nothing behind', async () => {
+test('requests that wait for the first voting stores leak nothing', async () => {
   const reached = vi.fn(() => new Promise<void>(() => {}));
   const { coordinator, env } = leadingNode({
     others: () => done,

@@ -1,8 +1,8 @@
 /**
- * Carries out operations on linearizable keys, for clients of this node and for other nodes that take it for the leader. Any node
- * takes any operation. Most reads need no leader. For everything else the leader is found, which may be this node.
+ * Executes operations on linearizable keys, both for this node's clients and for peers that forward them here. Any node accepts any
+ * operation. Most reads need no leader, and everything else is routed to the leader, which may be this node.
  *
- * A write is never sent a second time once somebody may have begun it. Then the client learns that its outcome is unknown.
+ * A write is never resent once a leader may have started it. The client gets an unknown outcome instead.
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
@@ -39,7 +39,6 @@ import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly env: Env;
   readonly hash64: Hash64;
-  /** The number of partitions. */
   readonly partitions: number;
   readonly leaders: Leaders;
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
@@ -54,25 +53,24 @@ const majorityAdvice = 'A linearizable key needs a majority of its replicas. Try
 const retryDelays = { msMin: 2, msMax: 50 };
 const nothing = new Uint8Array(0);
 
-/** An operation that another node is to carry out. */
 interface PassedOperation {
   readonly key: AskedKey;
   readonly route: LeaderRoute;
   readonly sentMs: number;
 }
 
-/** The result of one attempt to have the leader of a key carry out an operation. */
+/** The result of one attempt to execute an operation on the key's leader. */
 type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
   /**
-   * The node did nothing. `isExcused`: the call timed out, but that does not count against the node, because the deadline was
-   * short or the node has answered other calls since.
+   * The node did nothing. `isExcused` marks a timeout that doesn't count against the node, because the deadline was short or the
+   * node has responded to other calls since.
    */
   | { readonly kind: 'refused'; readonly isExcused?: boolean }
-  /** The node did nothing, because it has another cluster map. */
+  /** The node did nothing, because it has a different cluster map. */
   | { readonly kind: 'misplaced' }
-  /** The node may have done what it was asked. */
+  /** The node may have executed the operation. */
   | { readonly kind: 'lost'; readonly isExcused?: boolean };
 
 type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>;
@@ -80,7 +78,7 @@ type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>
 export class KeyCoordinator implements KeyOperations {
   readonly #deps: KeyCoordinatorDependencies;
   readonly #routes: LeaderRoutes;
-  /** When each node last answered a call to lead. */
+  /** When each node last responded to a `leadKey` call. */
   readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
   /** Aborted when the next map arrives. The waiting requests share it, because that map may never come. */
@@ -95,7 +93,7 @@ export class KeyCoordinator implements KeyOperations {
       replicasOf: (place) => owners.replicasOf(place),
     });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
-      // New requests now go to another owner. This one may have been begun.
+      // Route new requests to another replica. This request stays, because the leader may have started it.
       if ((this.#respondedMs.get(route.node) ?? 0) < sentMs) this.#routes.failed(key, route);
     });
   }
@@ -122,7 +120,8 @@ export class KeyCoordinator implements KeyOperations {
   }
 
   /**
-   * Writes a key again because an owner lacks it or has a damaged record. Nobody waits for this, and a failure is found again.
+   * Has the leader rewrite a key whose record is missing or corrupt on an acceptor. This is best effort: a failed repair is
+   * detected again later.
    */
   async tend(
     recordKey: Uint8Array,
@@ -144,7 +143,7 @@ export class KeyCoordinator implements KeyOperations {
     await this.tendHere(key, route.replaces, begin, deadlineMs);
   }
 
-  /** The same, if this node leads the key or may lead it. */
+  /** Like `tend`, but only if this node is or can become the leader. Otherwise resolves with the known leader. */
   async tendHere(
     key: AskedKey,
     replaces: number,
@@ -167,7 +166,7 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
     const read = await readQuorum(this.#deps, key, operation.seenRevision);
     if (read === undefined) return undefined;
-    // These reads only look up a request id, and their caller has asked the leader already.
+    // These reads only look up a request ID, and their caller has already contacted the leader.
     const isLookup = operation.seenRevision !== undefined || operation.isRepaired === true;
     if (!isLookup && this.#mayHaveExpired(key, read.state)) return undefined;
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
@@ -201,7 +200,7 @@ export class KeyCoordinator implements KeyOperations {
       const route = this.#routes.to(key);
       if (route === undefined) continue;
       if (route.relay && passedOn !== undefined) {
-        // If the operation were passed on again, it could go in circles.
+        // Forwarding the operation again could create a loop.
         this.#routes.failed(key, route);
         continue;
       }
@@ -233,7 +232,7 @@ export class KeyCoordinator implements KeyOperations {
     }
   }
 
-  /** Carries the operation out if this node leads the key, or may lead it. */
+  /** Executes the operation if this node is or can become the key's leader. */
   async #leadHere(operation: KeyOperation, key: AskedKey, replaces: number): Promise<LedHere> {
     const { leaders, env, self } = this.#deps;
     const { request, deadlineMs } = operation;
@@ -255,12 +254,13 @@ export class KeyCoordinator implements KeyOperations {
           throw this.#unknown(operation, progress.acked);
         throw new OperationError({ kind: 'contention' });
       }
-      // Too late: no leader can do anything for it.
+      // The deadline has passed, so there is no point in trying another leader.
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
       const successor = partition.successorOf(lead);
       if (successor !== undefined) return { kind: 'not-leading', leader: successor };
       const { round } = lead;
-      // The records may be damaged, or the owners too busy. Another leader could do no more, and all other keys would change theirs.
+      // The records may be corrupt or the acceptors overloaded. A new leader would do no better, and an election would disrupt all
+      // other keys.
       const isLeading = partition.present === lead && progress.hasReachedMajority;
       return { kind: 'not-leading', leader: { node: isLeading ? self : undefined, round } };
     }
@@ -279,7 +279,7 @@ export class KeyCoordinator implements KeyOperations {
       case 'forgotten':
         throw new OperationError({ kind: 'request-forgotten' });
       case 'id-reused': {
-        const problem = 'this request id was used for another write: take a new one for each logical write';
+        const problem = 'this request ID was already used for a different write: use a new ID for each logical write';
         throw invalid('options.request_id', problem, 'request-id-reused');
       }
     }
@@ -299,7 +299,7 @@ export class KeyCoordinator implements KeyOperations {
     const { env, peers, layout } = this.#deps;
     const { node } = route;
     const sentMs = env.clock.monotonicMs();
-    // A little less than the time that is left, so that the other node's answer arrives before this node gives up.
+    // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, (deadlineMs - sentMs) * 0.95);
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };
@@ -317,7 +317,7 @@ export class KeyCoordinator implements KeyOperations {
     });
   }
 
-  /** Throws OperationError if too few owners are up for a decision. */
+  /** Throws OperationError unless a majority of the acceptors is up. */
   #requireMajority(key: AskedKey): void {
     const { owners, peers, client } = this.#deps;
     const groups = owners.groupsOf(key);
@@ -333,7 +333,7 @@ export class KeyCoordinator implements KeyOperations {
     throw new OperationError({ kind: 'not-enough-replicas', required, alive, advice });
   }
 
-  /** A new cluster with linearizable buckets gets a map with their voters as soon as all members are up. */
+  /** Waits for the next map. A new cluster gets the map that lists its voting stores as soon as all members are up. */
   #nextMap(deadlineMs: number): Promise<void> {
     const { env, layout } = this.#deps;
     if (this.#mapArrival === undefined) {
@@ -368,20 +368,19 @@ export class KeyCoordinator implements KeyOperations {
   }
 }
 
-/** Throws NotLeadingError if this node does not lead. The node that passed the operation on then looks for the leader. */
+/** Throws NotLeadingError if this node is not the leader. The forwarding node then looks for the leader. */
 function resultOfLeader(led: LedHere): KeyResult {
   if (led.kind === 'led') return led.result;
   throw new NotLeadingError(led.leader);
 }
 
-/** This node's own store could not be read, so nothing was sent. */
+/** Reports a failed read of the local store. The write was not sent. */
 function storageFailed(error: unknown): never {
   if (!(error instanceof EngineError)) throw error;
   const kind = error.code === 'disk-full' ? 'disk-full' : 'storage-failed';
   throw new OperationError({ kind, outcome: 'not-applied', problem: error.message });
 }
 
-/** `isExcused`: see `Led`. */
 function ledOf(outcome: RequestOutcome<'leadKey'>, isExcused: boolean): Led<Uint8Array> {
   switch (outcome.kind) {
     case 'not-sent':

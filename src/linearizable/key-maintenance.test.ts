@@ -5,17 +5,17 @@ import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { silentLogger } from '../observe/log.ts';
 import { KeyMaintenance } from './key-maintenance.ts';
 
-test('a record that cannot be mended now is not tried again and again', async () => {
+test('does not loop on a record that cannot be repaired yet', async () => {
   const env = new FakeEnv();
   const key = Uint8Array.of(1);
-  /** The damage that was known at each attempt. */
+  /** The corruption ID of each attempt. */
   const tended: number[] = [];
   const maintenance: KeyMaintenance = new KeyMaintenance({
     env,
     keyCoordinator: {
       tend: async (_recordKey, _replication, _begin, corruption) => {
         tended.push(corruption?.damage ?? 0);
-        // This node's own store has the record, and reports it to this node as the leader.
+        // The local store has the corrupt record, and reports it to this node as the leader.
         maintenance.damaged(key, 3);
         maintenance.damaged(key, 3, { owner: 1, damage: 7 });
       },

@@ -1,8 +1,7 @@
 /**
- * Makes the leaders of linearizable keys write them again if an owner lacks the newest record or has a damaged one. Owners cannot
- * always copy such records from each other, because they may have promised a later round since.
- *
- * Nobody waits for this. What fails is found again by the next comparison or the next read.
+ * Has leaders rewrite keys whose newest record is missing or corrupt on an acceptor. Acceptors can't always copy such records from
+ * each other, because they may have since promised a higher ballot. Repairs are best effort: the next anti-entropy exchange or read
+ * detects a failed one.
  */
 
 import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
@@ -40,7 +39,7 @@ const repairMsMin = 1_000;
 export class KeyMaintenance {
   readonly #deps: KeyMaintenanceDependencies;
   readonly #waiting = new Map<string, Waiting>();
-  /** Keys that were tended a moment ago, the last one at the end, and whether an owner had reported damage. */
+  /** Recently repaired keys, oldest first. `isReported` is true if an acceptor had reported corruption. */
   readonly #repaired = new Map<string, { readonly atMs: number; readonly isReported: boolean }>();
   #workers = 0;
 
@@ -48,15 +47,16 @@ export class KeyMaintenance {
     this.#deps = dependencies;
   }
 
-  /** This node's store has found a corrupt record, which may be in any bucket. */
+  /** Handles a corrupt record in the local store, which may be in any bucket. */
   foundCorrupt(recordKey: Uint8Array): void {
     const bucket = this.#deps.layout.bucketOf(recordKey);
     if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, bucket.replication);
   }
 
   /**
-   * A record was found damaged. `damage`: its owner has reported it to this node as the leader. Every look at the key finds it again, also the one
-   * that is to mend it. So where too few owners can show the key, the next attempt waits until somebody looks a second later.
+   * Schedules the repair of a corrupt record. `corruption` is set if an acceptor reported it to this node as the leader. Every read
+   * of the key detects the corruption again, including the repair's own read. To avoid a loop when too few acceptors can read the
+   * key, reports within a second of a repair are ignored.
    */
   damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));
@@ -65,12 +65,11 @@ export class KeyMaintenance {
       this.later(recordKey, replication, corruption);
   }
 
-  /** `damage`: see `damaged`. */
   later(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const name = nameOf(recordKey);
     if (this.#waiting.size >= keysMax && !this.#waiting.has(name)) return;
     const known = this.#waiting.get(name);
-    // Copied, because the key may be part of a received message.
+    // Copy the key, which may alias a received message.
     this.#waiting.set(name, {
       recordKey: recordKey.slice(),
       replication,
@@ -79,7 +78,7 @@ export class KeyMaintenance {
     if (this.#workers < workersMax) void this.#worker();
   }
 
-  /** Does this for another node, if this node leads the key or may lead it. Otherwise resolves with the leader. */
+  /** Repairs a key for a peer if this node is or can become the leader. Otherwise resolves with the known leader. */
   lead(
     key: AskedKey,
     { replaces, damagedStore: owner, damage: corruption }: LeadKey,
@@ -89,7 +88,7 @@ export class KeyMaintenance {
   }
 
   #begin(corruption: ReportedCorruption | undefined): typeof repairRecord {
-    // In the copy phase the leader doesn't ask the new replicas yet, so it can't tell whether they have the record.
+    // In the copy phase the leader doesn't query the new replicas yet, so it can't tell whether they have the record.
     if (corruption === undefined && this.#deps.layout.step !== 'copy') return repairRecord;
     return (lead, key) => rewriteRecord(lead, key, corruption);
   }
@@ -119,7 +118,7 @@ export class KeyMaintenance {
       for (const [name, { recordKey, replication, damage: corruption }] of this.#waiting) {
         this.#waiting.delete(name);
         await throttle.take(1, 0);
-        // This node's own store may have dropped the deleted bucket already, and would take the key back.
+        // The local store may have already dropped the deleted bucket, and a repair would bring the key back.
         if (layout.bucketOf(recordKey)?.conflictPolicy !== 'linearizable') continue;
         this.#remember(name, corruption !== undefined);
         await keyCoordinator.tend(

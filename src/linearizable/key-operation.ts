@@ -1,11 +1,9 @@
-/** One operation on a linearizable key: what the services for clients pass in, and what they get back. */
-
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 
-/** Another node has passed an operation on to this one, as the leader of the key. See `LeaderRoute`. */
+/** Routing details of an operation that a peer forwarded to this node as the key's leader. See `LeaderRoute`. */
 export interface PassedOn {
   readonly replaces: number;
   readonly relay: boolean;
@@ -18,23 +16,23 @@ export interface KeyOperation {
   readonly request: KeyRequest;
   /** Monotonic milliseconds. */
   readonly deadlineMs: number;
-  /** Encodes the operation as `kindred.v1.Operation`, for the node that leads the key. */
+  /** Encodes the operation as `kindred.v1.Operation`, for forwarding to the leader. */
   readonly encodeForwarded: () => Uint8Array;
-  /** `undefined`: a client of this node asks. */
+  /** Undefined if the operation comes from one of this node's clients. */
   readonly passedOn: PassedOn | undefined;
   /**
-   * For a read: the client has seen this revision. The newest record that a majority shows is enough if it is no older than that. It
-   * includes all that was decided, even if a majority does not hold it yet.
+   * For a read: a revision that the client has seen. The newest record in a majority's responses is sufficient if it is at least
+   * this recent. That record includes every committed write, even if it is not yet committed itself.
    */
   readonly seenRevision?: number | undefined;
-  /** For a read: the leader first writes the key again if an owner lacks its newest record. */
+  /** For a read: the leader first rewrites the key if an acceptor lacks its newest record. */
   readonly isRepaired?: boolean;
-  /** For a read: only the leader may answer, because it knows of writes that a majority does not hold yet. */
+  /** For a read: only the leader may respond, because it knows about uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
 }
 
 export interface KeyReport {
-  /** Owners that are known to hold the state. */
+  /** The number of acceptors known to hold the state. */
   readonly acked: number;
   readonly coordinator: NodeId;
   readonly layoutVersion: number;
@@ -44,17 +42,16 @@ export type KeyResult =
   | {
       readonly kind: 'written';
       readonly revision: number;
-      /** An earlier attempt at the same request has made the change. */
+      /** True if an earlier attempt applied the write. */
       readonly isReplayed: boolean;
       readonly report: KeyReport;
     }
-  /** The answer to a read, or the state in which a write was not allowed to happen. */
+  /** The result of a read, or the state that prevented a write. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord; readonly report: KeyReport }
-  /** Another node carried out the operation. `result`: its encoded `kindred.v1.OperationResult`, an answer or an error. */
+  /** Another node executed the operation. `result` is its encoded `kindred.v1.OperationResult`, which may be an error. */
   | { readonly kind: 'forwarded'; readonly result: Uint8Array };
 
-/** What the services for clients need of linearizable keys. */
 export interface KeyOperations {
-  /** Rejects with OperationError, and with NotLeadingError if another node has passed the operation on. */
+  /** Rejects with OperationError. A forwarded operation can also reject with NotLeadingError. */
   execute(operation: KeyOperation): Promise<KeyResult>;
 }

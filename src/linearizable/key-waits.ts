@@ -1,4 +1,4 @@
-/** Requests that wait for a write of their key to end. */
+/** Tracks requests that are waiting for an in-flight write of their key. */
 
 import type { LedKey } from '../core/linearizable/leadership.ts';
 import { Deadlines } from '../env/deadlines.ts';
@@ -7,7 +7,7 @@ import type { Env } from '../env/env.ts';
 interface Wait {
   readonly key: LedKey;
   readonly stamp: number;
-  /** `acked`: the owners that have stored the write. `undefined`: the time is up. */
+  /** Called with the number of acceptors that stored the write, or with `undefined` on timeout. */
   readonly end: (acked: number | undefined) => void;
 }
 
@@ -22,7 +22,7 @@ export class KeyWaits {
     });
   }
 
-  /** Waits for a write with this stamp, or a greater one. */
+  /** Waits for a write with at least this version number. */
   add(key: LedKey, stamp: number, deadlineMs: number, end: Wait['end']): void {
     const wait: Wait = { key, stamp, end };
     const ofKey = this.#waits.get(key);
@@ -31,11 +31,11 @@ export class KeyWaits {
     this.#deadlines.add(wait, deadlineMs);
   }
 
-  /** A write of the key has ended, whatever its result. `acked`: the owners that have stored it. */
+  /** Wakes the requests that were waiting for a write, whether or not it succeeded. `acked` acceptors have stored it. */
   ended(key: LedKey, stamp: number, acked: number): void {
     const ofKey = this.#waits.get(key);
     if (ofKey === undefined) return;
-    // Copied, because a request that continues may have to wait again for the next write.
+    // Iterate over a copy, because a woken request may start waiting for the next write.
     const woken = [...ofKey].filter((wait) => wait.stamp <= stamp);
     for (const wait of woken) {
       this.#deadlines.delete(wait);

@@ -7,7 +7,7 @@ const [self, ...others] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId,
 const [n2, n3] = others as [NodeId, NodeId];
 const place = { replication: 3, partition: partitionId(1) };
 
-test('a node that cannot lead a partition asks others for a while, and itself for other partitions', () => {
+test('a node that cannot lead a partition temporarily routes only that partition elsewhere', () => {
   const env = new FakeEnv();
   const replicasOf = (): readonly NodeId[] => [self, ...others];
   const routes = new LeaderRoutes({ env, self, replicasOf, isUp: () => true });
@@ -23,23 +23,23 @@ test('a node that cannot lead a partition asks others for a while, and itself fo
   expect(routes.to(place)?.node).toBe(self);
 });
 
-test('a node without others asks itself', () => {
+test('a node without peers routes to itself', () => {
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf: () => [self], isUp: () => true });
   routes.named(place, self, { node: undefined, round: 7 });
   expect(routes.to(place)?.node).toBe(self);
 });
 
-test('a leader that owns the partition no more is replaced, although its successor still names it', () => {
+test('replaces a leader that is no longer a replica, even if its successor still reports it', () => {
   const replicasOf = (): readonly NodeId[] => [self, n2];
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
   routes.named(place, self, { node: n3, round: 7 });
   expect(routes.to(place)).toEqual({ node: n3, replaces: 0, relay: false });
-  // With the partition it has dropped what it knew of the round.
+  // The node forgot the ballot when it dropped the partition.
   routes.named(place, n3, { node: undefined, round: 0 });
   expect(routes.to(place)).toEqual({ node: self, replaces: 7, relay: false });
 });
 
-test('a node that cannot lead one partition is still asked for the others that it leads', () => {
+test('a node that cannot lead one partition still gets requests for the others that it leads', () => {
   const replicasOf = (): readonly NodeId[] => [self, ...others];
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
   routes.named(place, self, { node: n2, round: 7 });
@@ -47,16 +47,16 @@ test('a node that cannot lead one partition is still asked for the others that i
   expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
 });
 
-test('a node that could not lead is asked again once it has won a later round, and is not replaced', () => {
+test('routes to a node that could not lead once it has won a higher ballot, without replacing it', () => {
   const replicasOf = (): readonly NodeId[] => others;
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
-  // Both have tried to take the same round.
+  // Both nodes competed for the same ballot.
   for (const node of others) routes.named(place, node, { node: undefined, round: 7 });
   routes.named(place, n3, { node: n2, round: 8 });
   expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
 });
 
-test('a relay that fails late says nothing about the leader of a later round', () => {
+test('a late relay failure does not affect the leader of a higher ballot', () => {
   const replicasOf = (): readonly NodeId[] => [self, ...others];
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
   routes.failed(place, { node: n2, replaces: 0, relay: false });
@@ -68,7 +68,7 @@ test('a relay that fails late says nothing about the leader of a later round', (
   expect(routes.to(place)).toEqual({ node: n3, replaces: 0, relay: false });
 });
 
-test('a node that could not lead is asked again once it has carried out an operation', () => {
+test('routes to a node that could not lead once it has executed an operation', () => {
   const replicasOf = (): readonly NodeId[] => others;
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
   for (const node of others) routes.named(place, node, { node: undefined, round: 7 });
@@ -76,7 +76,7 @@ test('a node that could not lead is asked again once it has carried out an opera
   expect(routes.to(place)).toEqual({ node: n3, replaces: 0, relay: false });
 });
 
-test('a leader that has resigned stays avoided while others name it for the same round', () => {
+test('keeps avoiding a leader that stepped down while peers report it for the same ballot', () => {
   const replicasOf = (): readonly NodeId[] => others;
   const routes = new LeaderRoutes({ env: new FakeEnv(), self, replicasOf, isUp: () => true });
   routes.named(place, n3, { node: n2, round: 7 });

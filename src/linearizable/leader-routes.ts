@@ -1,6 +1,6 @@
 /**
- * Decides which node to ask for the leader of a key. Normally the first owner of a partition leads it. A node that does not lead
- * names the leader. If the leader cannot be reached, or is silent for a second, another owner is asked to take its place.
+ * Chooses the node to send a key's operations to. The partition's first replica normally leads, and other replicas redirect to the
+ * leader. If the leader is unreachable or silent for a second, another replica is asked to take over.
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
@@ -16,44 +16,41 @@ export interface LeaderRoutesDependencies {
   readonly isUp: (node: NodeId) => boolean;
 }
 
-/** The node to ask. */
 export interface LeaderRoute {
   readonly node: NodeId;
-  /** The round of a leader that was found dead, whose place the node may take. 0: none was. */
+  /** The ballot of a leader that appears dead and that the node may replace, or 0. */
   readonly replaces: number;
-  /** The node has to pass the operation on, because only that node reaches the leader. */
+  /** True if the node must forward the operation, because only it can reach the leader. */
   readonly relay: boolean;
-  /** With `relay`: the round of that leader. */
+  /** For a relay, the ballot of that leader. */
   readonly relayedRound?: number;
 }
 
 interface Known {
-  /** The leader, as far as this node knows. */
   leader: NodeId | undefined;
   round: number;
-  /** The node that has named the leader. */
+  /** The node that reported the leader. */
   namedBy: NodeId | undefined;
 }
 
-/** A node has said that it cannot lead a partition. */
+/** A node's report that it can't lead a partition. */
 interface Unable {
-  /** It is not asked until then. */
   readonly untilMs: number;
-  /** The newest round that was known then. */
+  /** The highest ballot known at the time of the report. */
   readonly round: number;
 }
 
-/** A node that did not answer or could not lead is not asked again for this long. */
+/** How long to avoid a node that did not respond or could not lead. */
 const avoidedMs = 1_000;
 
 export class LeaderRoutes {
   readonly #deps: LeaderRoutesDependencies;
   readonly #known = new PartitionTable<Known>();
-  /** For each node that did not answer, the time until which it is not asked. */
+  /** When to stop avoiding each unresponsive node. */
   readonly #avoided = new Map<NodeId, number>();
   /**
-   * A node leaves this table as soon as it is known to lead. Otherwise two owners that have once competed for a round would be asked
-   * to replace each other for as long as clients write.
+   * A node leaves this table as soon as it is known to lead. Otherwise two replicas that once competed for a ballot would keep
+   * being asked to replace each other for as long as clients write.
    */
   readonly #unable = new PartitionTable<Map<NodeId, Unable>>();
 
@@ -61,14 +58,14 @@ export class LeaderRoutes {
     this.#deps = dependencies;
   }
 
-  /** `undefined`: no owner can be reached. */
+  /** Returns `undefined` if no replica is reachable. */
   to(place: KeyPartition): LeaderRoute | undefined {
     const { replicasOf, env } = this.#deps;
     const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
       return { node: leader, replaces: 0, relay: false };
-    // Otherwise two nodes that each reach other owners would take the lead from each other for ever.
+    // Without a relay, two nodes that reach different replicas would keep deposing each other's leader.
     if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
     const replicas = replicasOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
@@ -81,21 +78,21 @@ export class LeaderRoutes {
     return node && { node, replaces: round, relay: false };
   }
 
-  /** A node has said who leads. */
+  /** Records the leader that node `by` reported. */
   named(place: KeyPartition, by: NodeId, { node: leader, round }: KnownLeader): void {
     const known = this.#known.get(place);
     const unable = this.#unable.get(place);
     if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
     else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
-      // A node that no longer owns the partition has forgotten the round that it led.
+      // A node that is no longer a replica of the partition has forgotten its ballot.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
     this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by });
   }
 
-  /** A node has carried out an operation as the leader. */
+  /** Records that a node executed an operation as the leader. */
   led(place: KeyPartition, node: NodeId): void {
     this.#unable.get(place)?.delete(node);
     const known = this.#known.get(place);
@@ -103,10 +100,10 @@ export class LeaderRoutes {
     else if (known.leader !== node) Object.assign(known, { leader: node, namedBy: undefined });
   }
 
-  /** A node did not answer or did nothing. `relay`: it was asked to pass the operation on. */
+  /** Records that a node did not respond or did not execute the operation. */
   failed(place: KeyPartition, { node, relay, relayedRound }: LeaderRoute): void {
     const known = this.#known.get(place);
-    // A relay may fail long after its leader was replaced. Forgetting the new leader would have it replaced, too.
+    // A relay may fail long after its leader was replaced. Forgetting the new leader would trigger another election.
     if (known !== undefined && (relay ? known.round === relayedRound : known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;

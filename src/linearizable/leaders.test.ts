@@ -11,7 +11,7 @@ import { repairRecord } from '../core/linearizable/key-maintenance.ts';
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** A leader that does not know whether a key of the bucket `locks` was stored. The owners have answered after the deadline. */
+/** Returns a leader with a possibly uncommitted key in the bucket `locks`. The acceptors responded after the deadline. */
 async function unsettledLeader(): Promise<LeadingNode> {
   const hold = holdingOwners();
   let isSlow = true;
@@ -33,7 +33,7 @@ async function unsettledLeader(): Promise<LeadingNode> {
   return leading;
 }
 
-test('a leader does not remember a key for ever because its owners were slow once', async () => {
+test('a leader eventually stops tracking a key whose write timed out', async () => {
   const { leaders, env, ends } = await unsettledLeader();
   env.advance(60_000);
   await tick();
@@ -41,7 +41,7 @@ test('a leader does not remember a key for ever because its owners were slow onc
   expect(ends).toEqual([]);
 });
 
-test('a round ends if it knows a key of a deleted bucket, because there may be a new one with that name', async () => {
+test('a term ends if it tracks a key of a deleted bucket, whose name may be reused', async () => {
   const { leaders, ends } = await unsettledLeader();
   leaders.forgetBuckets(['lock', 'others']);
   expect(ends).toEqual([]);
@@ -49,10 +49,10 @@ test('a round ends if it knows a key of a deleted bucket, because there may be a
   expect(ends).toEqual(['bucket-deleted']);
 });
 
-test('a leader goes on when it waits for its slowest owner alone', async () => {
+test('a leader does not step down while it waits only for its slowest acceptor', async () => {
   let asked = 0;
   const { coordinator, env, ends } = leadingNode({
-    // Of the two others only one answers when the key is compared.
+    // Only one of the two peers responds to the `compare` query.
     others: ({ kind }) => (kind === 'show' && ++asked % 2 === 0 ? undefined : done),
   });
   await coordinator.execute(put);

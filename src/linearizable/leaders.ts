@@ -15,15 +15,15 @@ import { majorityMsMax, PartitionLead, type PartitionLeadParts } from './partiti
 export interface LeadersDependencies
   extends Omit<PartitionLeadParts, 'onWaiting' | 'clock' | 'timers' | 'waits' | 'queries'> {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  /** Called now and then for a key that a majority may not hold, though nobody writes it now. The leader has to write it again. */
+  /** Called periodically for an idle key whose newest record may be uncommitted. The leader must rewrite the key. */
   readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'replication'>) => void;
 }
 
 /** How often a leader checks whether it still reaches a majority. */
 const watchMs = majorityMsMax / 4;
-/** How often partitions are given back to their first owners, and keys are settled whose writers have given up. */
+/** How often leaders hand partitions back to their first replicas and commit keys whose writes timed out. */
 const cleanupMs = 60_000;
-/** How long a leader that ends its round waits for requests that have begun. */
+/** How long a leader waits for in-flight requests before ending its term. */
 export const quietMsMax = 100;
 
 export class Leaders implements BackgroundService {
@@ -51,7 +51,7 @@ export class Leaders implements BackgroundService {
   of(place: KeyPartition): PartitionLead {
     let lead = this.#partitions.get(place);
     if (lead === undefined) {
-      // A new object, because `place` may be that of a key.
+      // Copy the fields, because `place` may be a whole key.
       lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
       this.#partitions.set(place, lead);
       this.#cleanupTimer ??= this.#deps.env.timers.every(cleanupMs, () => {
@@ -62,35 +62,35 @@ export class Leaders implements BackgroundService {
     return lead;
   }
 
-  /** The clock by which this node, as the leader, decides whether the key has expired. */
+  /** Returns the clock that this node uses, as the leader, to decide whether the key has expired. */
   clockOf(key: AskedKey): ExpiryClock {
     const { env, records, onUnsettled } = this.#deps;
     return {
       wallMicros: () => env.clock.wallMicros(),
       ageMs: (record) => {
         const ageMs = records.ageMs(key, record);
-        // This node missed the write. The lifetime starts over when the key is written again, and this node then stores it.
+        // This node missed the write. Rewriting the key stores it here and restarts its lifetime.
         if (ageMs === undefined) onUnsettled(key);
         return ageMs ?? 0;
       },
     };
   }
 
-  /** Partitions that this node leads now. */
+  /** The number of partitions that this node leads. */
   get count(): number {
     let count = 0;
     for (const lead of this.#partitions.values()) if (lead.present !== undefined) count++;
     return count;
   }
 
-  /** Keys of these partitions with a request under way, or whose newest record may not have reached a majority. */
+  /** The number of keys in those partitions that have a request in flight or whose newest record may be uncommitted. */
   get keysBusy(): number {
     let count = 0;
     for (const lead of this.#partitions.values()) count += lead.present?.keyCount ?? 0;
     return count;
   }
 
-  /** No disk holds anything of these deleted buckets any more, so their names are free. */
+  /** Forgets deleted buckets whose data is gone from every disk, so that their names can be reused. */
   forgetBuckets(names: readonly string[]): void {
     if (names.length === 0) return;
     for (const lead of this.#partitions.values()) lead.forgetBuckets(names);
@@ -113,7 +113,7 @@ export class Leaders implements BackgroundService {
     });
   }
 
-  /** Otherwise the leader would remember these keys, with their values, until its round ends. */
+  /** Commits idle keys. Otherwise the leader would keep them and their values in memory until its term ends. */
   #settle(): void {
     for (const { present, place } of this.#partitions.values())
       for (const name of present?.unsettled() ?? [])

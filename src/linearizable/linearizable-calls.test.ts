@@ -23,12 +23,12 @@ function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
   });
 }
 
-test.each([{ partition: 8 }, { replication: 2 ** 31 }])('no promise is made for %o', (place) => {
+test.each([{ partition: 8 }, { replication: 2 ** 31 }])('rejects a prepare request for %o', (place) => {
   const records = { promise: never, response: never };
   const { askOwner } = handlers(records, false);
   const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, ...place };
   const context = { node: 'n1', deadlineMs: 100, placedBy: 1 };
-  expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a promise needs/);
+  expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a prepare request needs/);
 });
 
 test('a store that abstains promises nothing', () => {
@@ -40,7 +40,7 @@ test('a store that abstains promises nothing', () => {
   });
 });
 
-test('but it answers readers, who ask for no promise', () => {
+test('a store that abstains still serves leaderless reads, which need no promise', () => {
   const outcome = { kind: 'done', stamp: 7, floor: 0, record: undefined } as const;
   const records = { promise: () => expect.unreachable(), response: () => ({ outcome, stored: undefined }) };
   const { askOwner } = handlers(records, true);

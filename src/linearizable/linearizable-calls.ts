@@ -65,7 +65,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
   const placeOf = (recordKey: Uint8Array): AskedKey => {
     const bucket = layout.bucketOf(recordKey);
     if (bucket?.conflictPolicy === 'linearizable') return keyCoordinator.keyOf(recordKey, bucket.replication);
-    throw new MalformedError(`no linearizable bucket ${JSON.stringify(bucketNameOf(recordKey))}`);
+    throw new MalformedError(`unknown linearizable bucket ${JSON.stringify(bucketNameOf(recordKey))}`);
   };
   return {
     askOwner: (call) => {
@@ -86,7 +86,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
     leadKey: async (call, { deadlineMs, placedBy }) => {
       const { operation, replaces, relay } = call;
       if (operation.length === 0) {
-        // The key is copied, because it is part of a received frame.
+        // Copy the key, which aliases the received frame.
         const leader = await keyMaintenance.lead(placeOf(new Uint8Array(call.key)), call);
         return leader === undefined ? led(nothing) : notLed(leader);
       }
@@ -115,7 +115,7 @@ function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery 
     case AskOwner_Step.STEP_PROMISE: {
       const leader = leaderOf(call);
       if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
-        throw new MalformedError('a promise needs a round, a leader, a partition and a number of copies');
+        throw new MalformedError('a prepare request needs a valid ballot, leader, partition and replication factor');
       return { kind: 'promise', round, leader };
     }
     case AskOwner_Step.STEP_SHOW:
@@ -125,7 +125,7 @@ function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery 
     case AskOwner_Step.STEP_REMOVE:
       return { kind: 'remove', round, stamp, revision };
     default:
-      throw new MalformedError(`owners know no step ${step}`);
+      throw new MalformedError(`unknown acceptor step ${step}`);
   }
 }
 

@@ -1,4 +1,4 @@
-/** An owner of linearizable keys, as a leader or a reader sees it: this node itself, or another one behind its link. */
+/** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
 import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
@@ -15,7 +15,7 @@ type Respond = (response: AskedResponse) => void;
 const wrongLayout: AskedResponse = { kind: 'wrong-layout' };
 const lost: AskedResponse = { kind: 'unanswered', isSent: true };
 
-/** A node that has missed this many heartbeats does not lead. */
+/** A node that has missed this many heartbeats is not treated as a leader. */
 const heartbeatsMissed = 2.5;
 
 /** The other members. `Peers` in production. */
@@ -46,19 +46,19 @@ export class OwnerClient {
     this.#deps = dependencies;
   }
 
-  /** Whether a node has responded recently enough to lead. A node counts as up for longer than that. */
+  /** Returns true if a node has responded recently enough to lead. This is stricter than `isUp`. */
   isResponding(node: NodeId): boolean {
     const { peers, heartbeatMs } = this.#deps;
     return peers.isUp(node) && (peers.heartbeatAgoMs(node) ?? 0) < heartbeatsMissed * heartbeatMs;
   }
 
-  /** The replica ID of a node's current store, or `undefined` if the node is not connected. */
+  /** Returns the replica ID of a node's current store, or `undefined` if the node is not connected. */
   storeOf(node: NodeId): number | undefined {
     const { self, store, peers } = this.#deps;
     return node === self ? store : peers.link(node).peer?.replicaId;
   }
 
-  /** What an operator must do if these replicas cannot regain a majority automatically. */
+  /** Returns advice for the operator if these replicas can't regain a majority automatically. */
   recoveryAdvice(replicas: readonly NodeId[]): string | undefined {
     return keyRecoveryAdvice(this.#deps.layout.map, replicas, (node) => this.storeOf(node));
   }

@@ -4,7 +4,7 @@ import { OwnersQuery, type Shown } from './owners-query.ts';
 
 const stamps = { stamp: 1, revision: 1 };
 
-/** Asks owners of which the others have a newer map at first. Resolves with what they have shown, and how many questions that took. */
+/** Queries acceptors that initially have a newer map. Resolves with their states and the number of requests sent. */
 async function ask(needs: 'remove' | 'write'): Promise<{ readonly shown: Shown; readonly asked: number }> {
   let asked = 0;
   const { parts, coordinator } = leadingNode({
@@ -28,7 +28,7 @@ async function ask(needs: 'remove' | 'write'): Promise<{ readonly shown: Shown; 
   return { shown, asked };
 }
 
-test('owners are asked again under a newer map, but not to forget a deletion', async () => {
+test('retries a query under a newer map, unless it removes a tombstone', async () => {
   expect(await ask('write')).toMatchObject({ shown: [{ owner: 1 }, { owner: 2 }] });
   expect(await ask('remove')).toEqual({ shown: undefined, asked: 2 });
 });

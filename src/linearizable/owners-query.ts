@@ -1,4 +1,4 @@
-/** One question to all owners of a key, beginning with this node's own store. It collects answers until they are enough. */
+/** Sends one request to all acceptors of a key, starting with the local store, and collects responses until there are enough. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -30,23 +30,22 @@ export interface OwnersQueryParts {
 
 export interface OwnersQueryOptions {
   readonly key: AskedKey;
-  /** The owners that are asked. The question ends when the partition gets other owners. */
+  /** The acceptors to query. The query ends if the partition's acceptors change. */
   readonly groups: OwnerGroups;
-  /** Which answers are enough: see `hasEnough`. */
+  /** The kind of quorum to wait for. See `hasEnough`. */
   readonly needs: Exclude<OwnersCall['kind'], 'wait'>;
   readonly queryOf: (store: number) => AskedOwner['query'];
   readonly deadlineMs: number;
-  /** Called when an owner refuses because it has promised this greater round. May also be called after the end. */
+  /** Called when an acceptor rejects the request because it has promised a higher ballot, even after the query has ended. */
   readonly onRejected: (round: number, leader: Leader | undefined, owner: number) => void;
   readonly onCorrupt: (corruption: ReportedCorruption) => void;
   /**
-   * Called when this node's own store has not done what it was asked. If that is known in time, the call comes before the others
-   * are asked.
+   * Called when the request fails on the local store. For a synchronous failure, this happens before the request is sent to peers.
    */
   readonly onOwnFailure: () => void;
 }
 
-/** `undefined`: the answers were not enough, or came too late. */
+/** Undefined if too few acceptors responded in time. */
 export type Shown = readonly ShownState[] | undefined;
 
 type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kind'>;
@@ -54,12 +53,12 @@ type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kin
 export class OwnersQuery {
   readonly #parts: OwnersQueryParts;
   readonly #options: OwnersQueryOptions;
-  /** Arrays, because two Sets cost more than the few owners in them. An owner may be in `#reached` twice. */
+  /** Arrays are cheaper than Sets for so few acceptors. `#reached` may contain duplicates. */
   readonly #responded: number[] = [];
   readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
   #done: ((shown: Shown) => void) | undefined;
-  /** The number of owners that may still answer, plus one until all have been asked. */
+  /** The number of outstanding responses, plus one until all requests have been sent. */
   #open = 1;
 
   /** `done` is called once, possibly before `start` returns. */
@@ -69,12 +68,12 @@ export class OwnersQuery {
     this.#done = done;
   }
 
-  /** Owners that have done what they were asked. */
+  /** The number of acceptors that completed the request. */
   get responses(): number {
     return this.#responded.length;
   }
 
-  /** Whether a majority has answered, be it that they could not do what they were asked. */
+  /** True if a majority responded, even if some were overloaded or had a corrupt record. */
   get hasReachedMajority(): boolean {
     return isMajority(this.#options.groups, (store) => this.#reached.includes(store));
   }
@@ -92,7 +91,7 @@ export class OwnersQuery {
     this.#closeOne();
   }
 
-  /** The time is up. */
+  /** Fails the query at its deadline. */
   end(): void {
     this.#end(undefined);
   }
@@ -120,12 +119,11 @@ export class OwnersQuery {
         break;
       case 'damaged':
         onCorrupt({ owner: store, damage: response.damage });
-        // The owner's vote counts all the same.
+        // The acceptor's vote still counts.
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;
       case 'wrong-layout':
-        // Under a newer map, nodes other than the owners may hold the key. One of them could bring back what the owners have
-        // forgotten.
+        // Under a newer map, other nodes may hold the key, and could resurrect it after the acceptors remove the tombstone.
         if (needs === 'remove') break;
         this.#askAgain(store, node, placedBy);
         return;
@@ -139,8 +137,8 @@ export class OwnersQuery {
   }
 
   /**
-   * One of the two nodes has a newer map than the other. If the partition keeps its owners under that map, the question is still
-   * valid. It has the same stamp, so nothing is written twice.
+   * Retries once the newer map is in effect. The request is still valid if that map keeps the partition's acceptors. It has the
+   * same version number, so nothing is written twice.
    */
   #askAgain(store: number, node: NodeId, placedBy: number): void {
     const { layout, owners } = this.#parts;

@@ -1,6 +1,6 @@
 /**
- * This node as the leader of one partition of linearizable keys. It carries out what core/linearizable decides, and asks
- * the owners what the generators yield. candidacy.ts takes the rounds.
+ * Leads one partition by running the generators in core/linearizable and sending their requests to the acceptors. See candidacy.ts
+ * for elections.
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
@@ -20,20 +20,20 @@ import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
 
-/** Why this node no longer leads a partition. */
+/** The reason that a leader's term ended. */
 export type LeadEnd =
-  /** An owner has promised a greater round. */
+  /** An acceptor promised a higher ballot. */
   | 'outbid'
   | 'no-majority'
   | 'owners-changed'
   | 'bucket-deleted'
-  /** The round has no stamps left. */
+  /** The ballot ran out of version numbers. */
   | 'used-up'
-  /** The first owner leads again. */
+  /** The partition went back to its first replica. */
   | 'handed-back'
-  /** Deletions of the round have to be collected in a later round. */
+  /** Collecting this ballot's tombstones requires a higher ballot. */
   | 'renewed'
-  /** This node's own store did not take a write, or has too much to store. */
+  /** The local store failed a write or is too far behind. */
   | 'own-disk';
 
 export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
@@ -47,23 +47,23 @@ export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly metrics: Pick<LinearizableMetrics, 'taken' | 'ended' | 'contended'>;
   readonly waits: KeyWaits;
-  /** Called when an owner that was asked for a record has a damaged one. */
   readonly onCorrupt: (key: AskedKey, corruption: ReportedCorruption) => void;
-  /** Called when a question waits for a majority. Then `watch` has to be called regularly, until it returns false. */
+  /** Called when a query starts waiting for a majority. `watch` must then be called periodically until it returns false. */
   readonly onWaiting: (lead: PartitionLead) => void;
 }
 
-/** What became of the last question of a request to the owners. */
+/** The outcome of a request's most recent query to the acceptors. */
 export interface RequestProgress {
-  /** The owners that had done what they were asked when that was enough. */
+  /** The number of acceptors that had completed the query when it ended. */
   acked: number;
-  /** See `OwnersQuery`. */
   hasReachedMajority: boolean;
 }
 
-/** A leader that reaches no majority goes on for this long, and takes no new round for as long after that. */
+/** A leader steps down after this long without reaching a majority, and then stays out of elections for just as long. */
 export const majorityMsMax = 1_000;
-/** A node with more bytes than this waiting for its disk does not lead. Followers accept as much from one leader (`PeerServerOptions`). */
+/**
+ * A node with more bytes queued for its disk doesn't lead. Followers accept the same amount from one leader (`PeerServerOptions`).
+ */
 const queuedBytesMax = 64 * 2 ** 20;
 const handBackLookMs = 2;
 const contendedUsers = 16;
@@ -73,10 +73,10 @@ export class PartitionLead {
   readonly #parts: PartitionLeadParts;
   readonly #candidacy: Candidacy;
   #lead: Leadership | undefined;
-  /** What `present` looked at when it last found that the round is valid. */
+  /** The inputs with which `present` last validated the term. */
   #seen: { readonly lead: Leadership; readonly map: object; readonly promise: PartitionPromise } | undefined;
   #taking: Promise<Leadership | undefined> | undefined;
-  /** The number of questions that wait for a majority, and since when none has reached one. */
+  /** The number of queries that are waiting for a majority. */
   #waiting = 0;
   #waitingSinceMs = 0;
   #isWatched = false;
@@ -90,14 +90,14 @@ export class PartitionLead {
     this.#candidacy = new Candidacy(parts, place);
   }
 
-  /** The round in which this node leads. `undefined`: it does not lead, or the round is no longer valid. */
+  /** The current term, or `undefined` if this node is not the leader or its ballot is no longer valid. */
   get present(): Leadership | undefined {
     const lead = this.#lead;
     if (lead === undefined) return undefined;
     const { owners, promises } = this.#parts;
     const { map } = owners;
     const promise = promises.get(this.place);
-    // Each request asks several times, and nearly always nothing has changed.
+    // Each request calls this several times, and the inputs rarely change.
     const isSame = this.#seen?.lead === lead && this.#seen.map === map && this.#seen.promise === promise;
     if (isSame) return lead;
     const isOver = lead.round <= owners.roundsFrom;
@@ -107,18 +107,21 @@ export class PartitionLead {
     return this.#lead;
   }
 
-  /** Requests that are being carried out. */
+  /** The number of requests in flight. */
   get requests(): number {
     return this.#requests;
   }
 
-  /** What `ready` would resolve with, if this node leads and nothing is in the way. That is so for nearly every request. */
+  /** The synchronous fast path of `ready`, for the common case that this node already leads and can accept requests. */
   get readyNow(): Leadership | undefined {
     const lead = this.#ending === undefined ? this.present : undefined;
     return lead === undefined || lead.isUsedUp || this.#isBehind ? undefined : lead;
   }
 
-  /** The round to continue in, if this node leads or may lead. `replaces`: the round of a leader that somebody has found dead. */
+  /**
+   * Returns this node's term if it is or can become the leader, or else the known leader. `replaces` is the ballot of a leader that
+   * appears dead.
+   */
   async ready(replaces: number): Promise<Leadership | KnownLeader> {
     await this.#ending?.promise;
     const { present } = this;
@@ -135,8 +138,8 @@ export class PartitionLead {
   }
 
   /**
-   * Whether this node's disk is far behind while the others decide without it. Then no client waits for this disk, and without a
-   * limit everything that clients write would stay in memory.
+   * True if the local disk is far behind and the other acceptors can commit without it. Clients then don't wait for this disk, so
+   * without a limit their writes would pile up in memory.
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
@@ -144,7 +147,7 @@ export class PartitionLead {
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
-  /** The leader of a later round than this one: this node again, or another that can be reached. */
+  /** Returns the leader of a higher ballot, which may be this node or another reachable one. */
   successorOf({ round }: Leadership): KnownLeader | undefined {
     const { present } = this;
     const leader =
@@ -165,8 +168,8 @@ export class PartitionLead {
   }
 
   /**
-   * Does something for a key in this round. The result of `begin` says whether that was possible. Rejects with what `begin`
-   * throws.
+   * Runs the generator `begin` on a key in this term. Resolves with its result, which indicates success or failure, and rejects if
+   * it throws.
    */
   execute<Result>(
     lead: Leadership,
@@ -212,7 +215,7 @@ export class PartitionLead {
     });
   }
 
-  /** Ends the lead if no majority was reached for too long. Returns whether a question still waits for one. */
+  /** Steps down if no majority has been reached for too long. Returns true if a query is still waiting for one. */
   watch(): boolean {
     this.#isWatched = this.#waiting > 0;
     if (!this.#isWatched) return false;
@@ -222,20 +225,20 @@ export class PartitionLead {
     return true;
   }
 
-  /** Ends the round, and lets others lead for a while. */
+  /** Steps down and stays out of elections for a while. */
   #resign(why: LeadEnd): void {
     this.#candidacy.rest(majorityMsMax);
     this.#end(why);
   }
 
-  /** For how long this node has led in its present round, in milliseconds. */
+  /** The age of the current term. */
   get ageMs(): number {
     return this.#parts.clock.monotonicMs() - this.#takenMs;
   }
 
   /**
-   * Ends the round when everything that this node has begun is done. New requests wait for that. Afterwards the first owner leads
-   * again, or this node in its next round.
+   * Ends the term after in-flight requests finish, and holds new requests until then. The next leader is the first replica, or this
+   * node with a new ballot.
    */
   async endQuietly(why: 'handed-back' | 'renewed', waitMs: number): Promise<void> {
     if (this.present === undefined || this.#ending !== undefined) return;
@@ -254,8 +257,8 @@ export class PartitionLead {
   }
 
   /**
-   * There may soon be new buckets with these names. A round that still knows a key of the deleted ones would take that for the newest state of
-   * the new key, so it ends.
+   * Ends the term if it still tracks a key from one of these deleted buckets. The leader would otherwise mistake that state for the
+   * key's state in a new bucket with the same name.
    */
   forgetBuckets(names: readonly string[]): void {
     const isOfThem = (key: string): boolean => names.includes(bucketNameOf(bytesOfName(key)));
@@ -274,7 +277,7 @@ export class PartitionLead {
   ): void {
     const lead = this.#lead;
     const { clock, onCorrupt, onWaiting } = this.#parts;
-    // The others wait for every single owner, and one that is slow says nothing about the majority.
+    // Those two queries wait for every acceptor, and one slow acceptor doesn't mean that the majority is lost.
     const needsMajority = needs !== 'compare' && needs !== 'remove';
     if (needsMajority) this.#waiting++;
     if (needsMajority && this.#waiting === 1) {
@@ -296,7 +299,7 @@ export class PartitionLead {
         },
         onCorrupt: (corruption) => onCorrupt(key, corruption),
         onOwnFailure: () => {
-          // This node's own store no longer holds the newest state of the round, and requests would start from it.
+          // The local store no longer holds the term's newest state, so later requests would build on a stale record.
           if (needs === 'write' && lead !== undefined && this.#lead === lead) this.#resign('own-disk');
         },
       },
@@ -329,12 +332,12 @@ export class PartitionLead {
     }
     const { layout } = this.#parts;
     if (layout.serving !== layout.version) {
-      // Under the newer map, others may also hold the key.
+      // Under the newer map, other nodes may also hold the key.
       if (call.kind === 'remove') {
         goOn(undefined);
         return;
       }
-      // This node's own store has to take each record first, and it takes none while a newer map is being stored.
+      // The local store must get each record first, and it rejects writes while a newer map is being stored.
       void layout.reached(layout.version + 1).then(() => {
         if (this.present === lead) this.#execute(work, call, goOn);
         else goOn(undefined);
@@ -345,7 +348,7 @@ export class PartitionLead {
     this.#ask(
       { key, groups: lead.groups, needs: call.kind, queryOf: query, deadlineMs },
       (shown) => {
-        // What a majority has taken is decided, even if the round has ended since.
+        // A write that a majority has stored is committed, even if the term has since ended.
         goOn(call.kind === 'write' || this.present === lead ? shown : undefined);
       },
       progress,
@@ -361,7 +364,7 @@ interface LedWork {
   readonly progress: RequestProgress;
 }
 
-/** The questions to the individual stores for one call of a leader. */
+/** Translates a leader's call into the request for each store. */
 function queriesOf(
   call: Exclude<OwnersCall, { readonly kind: 'wait' }>,
   round: number,
@@ -382,6 +385,6 @@ function queriesOf(
       return () => ({ kind: 'remove', round, stamp, revision });
     }
     case 'raise-floor':
-      throw new Error('assertion failed: new owners learn floors when they are compared');
+      throw new Error('assertion failed: new acceptors learn revision floors through anti-entropy');
   }
 }

@@ -15,9 +15,9 @@ function errorReply(kind: ReplicaError_Kind): CallOutcome {
 test.each<[string, CallOutcome, AskedResponse]>([
   ['is overloaded', errorReply(ReplicaError_Kind.KIND_OVERLOADED), { kind: 'busy' }],
   ['has a full queue', { kind: 'not-sent', reason: 'queue-full' }, { kind: 'busy' }],
-  ['is away', { kind: 'not-sent', reason: 'not-connected' }, { kind: 'unanswered', isSent: false }],
-  ['has another map', errorReply(ReplicaError_Kind.KIND_WRONG_LAYOUT), { kind: 'wrong-layout' }],
-])('what a leader learns of an owner that %s', (_what, outcome, learned) => {
+  ['is not connected', { kind: 'not-sent', reason: 'not-connected' }, { kind: 'unanswered', isSent: false }],
+  ['has a different map', errorReply(ReplicaError_Kind.KIND_WRONG_LAYOUT), { kind: 'wrong-layout' }],
+])('classifies the response of an acceptor that %s', (_what, outcome, learned) => {
   const responses: AskedResponse[] = [];
   const link: Pick<PeerLink, 'call'> = { call: (_body, _timeoutMs, callback) => callback(outcome) };
   const query = { kind: 'show', round: 1, isStampEnough: true } as const;

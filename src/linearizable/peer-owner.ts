@@ -1,4 +1,4 @@
-/** Owners of linearizable keys on other nodes: how requests to them are encoded, and what their responses mean. */
+/** Encodes requests to remote acceptors and decodes their responses. */
 
 import type { AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
@@ -26,7 +26,7 @@ export function askPeer(
   link.call(call, timeoutMs, (outcome) => done(responseOf(typedOutcome('askOwner', outcome))), placedBy);
 }
 
-/** The values of fields that a step does not use. */
+/** Defaults for the fields that a step does not use. */
 const unsaid: AskOwner = {
   step: AskOwner_Step.STEP_UNSPECIFIED,
   store: 0,
@@ -103,7 +103,6 @@ function replyOf(response: OwnerAnswer): AskedResponse {
   }
 }
 
-/** `undefined`: not known. */
 export function leaderOf({
   leaderStore: store,
   leaderProcess: process,

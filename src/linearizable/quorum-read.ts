@@ -1,7 +1,7 @@
 /**
- * Reads a key without its leader. A majority of the owners report the stamps of their records, and one of them the record itself.
- * If a majority holds the newest stamp, that record is the state of the key, because at least one of the owners knows whatever
- * was decided before the read.
+ * Reads a key without its leader. A majority of the acceptors return their version numbers, and one also returns the record. If a
+ * majority holds the highest version number, that record is current, because at least one of them has seen every write committed
+ * before the read.
  */
 
 import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agreement.ts';
@@ -20,10 +20,10 @@ export interface QuorumRead {
   readonly acked: number;
 }
 
-/** How long the owners may take. After that the leader is asked, which asks all of them. */
+/** After this long, the read goes to the leader, which queries all acceptors. */
 const timeoutMs = 250;
 
-/** `undefined`: the owners disagree, or too few have answered. `seenRevision`: see `KeyOperation`. */
+/** Resolves with `undefined` if the acceptors disagree or too few respond. See `KeyOperation` for `seenRevision`. */
 export function readQuorum(
   parts: QuorumReadParts,
   key: AskedKey,
@@ -38,7 +38,7 @@ export function readQuorum(
       return { store, node, costMs: node === self ? -1 : peers.latencyMs(node) };
     })
     .sort((a, b) => a.costMs - b.costMs);
-  // Asks only as many owners as are needed: the nearest ones.
+  // Query only the nearest acceptors that form a majority.
   let count = 1;
   const isEnough = (): boolean =>
     isMajority(groups, (store) => nearest.slice(0, count).some((each) => each.store === store));

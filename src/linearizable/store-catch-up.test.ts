@@ -7,7 +7,7 @@ import { StoreCatchUp } from './store-catch-up.ts';
 const [self, other, third] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
 const buckets = [{ conflictPolicy: 'linearizable', replication: 3 } as Bucket];
 
-/** n1 has store 11 in place of store 1. `stores`: what the other two have now. */
+/** On n1, store 11 has replaced store 1. `stores` are the current stores of the other two nodes. */
 function storeCatchUp(
   voters: readonly VotingStore[],
   stores: readonly number[],
@@ -30,7 +30,7 @@ const intact = [
   { node: third, store: 3 },
 ];
 
-test('a new store is level once it was compared with all others under the map that names it', () => {
+test('a new store is in sync after anti-entropy with all peers under the map that lists it', () => {
   const level = storeCatchUp([replaced, ...intact], [2, 3]);
   expect(level.isLevel).toBe(false);
   level.compared(other, 3, 4);
@@ -41,7 +41,7 @@ test('a new store is level once it was compared with all others under the map th
   expect(level.isLevel).toBe(true);
 });
 
-test('where two of three stores are lost, somebody has to accept it', () => {
+test('if two of three stores are lost, an operator has to accept the loss', () => {
   const isInSync = (voters: readonly VotingStore[], lost?: readonly number[]): boolean => {
     const level = storeCatchUp(voters, [12, 3], lost);
     for (const peer of [other, third]) level.compared(peer, 3, 5);
@@ -49,21 +49,21 @@ test('where two of three stores are lost, somebody has to accept it', () => {
   };
   const forgotten = { node: other, store: 2, next: 12 };
   expect(isInSync([replaced, forgotten, ...intact.slice(1)])).toBe(false);
-  // The map does not say yet that the other one has a new store, too.
+  // The map doesn't yet record that the peer also has a new store.
   expect(isInSync([replaced, ...intact])).toBe(false);
   const givenUp = [replaced, forgotten].map((voter) => ({ ...voter, isGivenUp: true as const }));
   expect(isInSync([...givenUp, ...intact.slice(1)])).toBe(true);
   expect(isInSync([replaced, forgotten, ...intact.slice(1)], [1, 2])).toBe(true);
 });
 
-test('where no key has another owner there is nothing to compare', () => {
+test('needs no anti-entropy if no key has another acceptor', () => {
   const map = {
     ...{ number: 5, voters: [replaced, ...intact], lost: [] },
     present: { members: [], buckets: [{ conflictPolicy: 'linearizable', replication: 1 } as Bucket] },
   };
   const level = new StoreCatchUp({
     ...{ self, store: 11, map: () => map, storeOf: () => undefined },
-    // Keys of other buckets are compared, and do not matter here.
+    // This peer shares only keys of other buckets, which don't matter here.
     pairs: () => [{ peer: other, replication: 3 }],
     ownersOf: () => [[self]],
   });

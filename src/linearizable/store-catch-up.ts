@@ -1,7 +1,6 @@
 /**
- * Decides whether this node's store may take the place of a lost one. It may if it holds everything that was ever decided about
- * its linearizable keys. That is the case after it was compared with the other owners under the map that names it
- * (core/layout/voting-stores.ts).
+ * Decides whether this node's store can replace a lost one. It must hold every committed write of its linearizable keys, which is
+ * true after anti-entropy with the other acceptors under the map that lists it (core/cluster-map/voting-stores.ts).
  */
 
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
@@ -11,28 +10,28 @@ import type { NodeId } from '../core/identity.ts';
 
 export interface StoreCatchUpDependencies {
   readonly self: NodeId;
-  /** The replica id of this node's store. */
+  /** The replica ID of this node's store. */
   readonly store: number;
   readonly map: () => Pick<ClusterMap, 'number' | 'present' | 'voters' | 'lost'>;
-  /** Other nodes that own keys together with this node, for each number of copies. */
+  /** The peers that share keys with this node, for each replication factor. */
   readonly pairs: () => readonly { readonly peer: NodeId; readonly replication: number }[];
-  /** The owners of each partition that this node owns. */
+  /** Returns the acceptors of each partition that this node stores. */
   readonly ownersOf: (replication: number) => Iterable<readonly NodeId[]>;
-  /** The replica id of a node's present store. */
+  /** Returns the replica ID of a node's current store. */
   readonly storeOf: (node: NodeId) => number | undefined;
 }
 
 export class StoreCatchUp {
   readonly #deps: StoreCatchUpDependencies;
   #mapNumber = 0;
-  /** The stores that were made equal with this one, by number of copies and node. */
+  /** The stores that this store has synced with, by replication factor and node. */
   readonly #equal = new Map<string, number | undefined>();
 
   constructor(dependencies: StoreCatchUpDependencies) {
     this.#deps = dependencies;
   }
 
-  /** Everything that this node shares with a peer was made equal by a comparison that began and ended under this map. */
+  /** Records a complete anti-entropy exchange with a peer that started and finished under this map. */
   compared(peer: NodeId, replication: number, mapNumber: number): void {
     if (mapNumber !== this.#mapNumber) this.#equal.clear();
     this.#mapNumber = mapNumber;
@@ -45,7 +44,7 @@ export class StoreCatchUp {
     return [...this.#copies].every((replication) => this.#knowsAll(replication));
   }
 
-  /** The other owners of linearizable keys that this store was not compared with under the present map. */
+  /** The other acceptors that this store has not yet synced with under the current map. */
   get uncompared(): readonly NodeId[] {
     const { map, pairs } = this.#deps;
     const copies = this.#copies;
@@ -57,7 +56,7 @@ export class StoreCatchUp {
     return [...new Set(due.map(({ peer }) => peer))];
   }
 
-  /** The numbers of copies of linearizable buckets. */
+  /** The replication factors of the linearizable buckets. */
   get #copies(): ReadonlySet<number> {
     const { buckets } = this.#deps.map().present;
     const agreed = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
@@ -65,8 +64,8 @@ export class StoreCatchUp {
   }
 
   /**
-   * Whether this store was compared with owners of which at least one took part in every majority that may have decided
-   * something. If not, somebody has to accept that it is lost. With a single copy there is nobody to ask.
+   * Returns true if the stores that this store has synced with intersect every majority that may have committed a write. Otherwise
+   * an operator has to accept the loss. With a replication factor of 1, there is no peer to sync with.
    */
   #knowsAll(replication: number): boolean {
     if (replication === 1) return true;

@@ -51,7 +51,7 @@ function refilling(isEmpty: boolean) {
   return { env, refill, seen, copied, pass, follow };
 }
 
-test('an empty store holds back from the map on that names it, copies once, and is compared then', async () => {
+test('once the cluster map lists an empty store, it abstains, copies its keys once, then runs anti-entropy', async () => {
   const { env, refill, seen, copied, pass, follow } = refilling(true);
   await pass(5_000);
   expect([refill.isCopying, seen.copies.length]).toEqual([false, 0]);
@@ -67,7 +67,7 @@ test('an empty store holds back from the map on that names it, copies once, and 
   expect(env.timersPending).toBe(0);
 });
 
-test('a store with records is only compared, again and again until it votes', async () => {
+test('a store with records skips the copy and repeats anti-entropy until it has a vote', async () => {
   const { refill, seen, pass, follow } = refilling(false);
   follow(true);
   await pass(1_000);
@@ -75,7 +75,7 @@ test('a store with records is only compared, again and again until it votes', as
   expect([refill.isCopying, seen.copies.length, seen.compared]).toEqual([false, 0, ['n2', 'n2']]);
 });
 
-test('a copy that fails is reported, and leaves the rest to comparisons', async () => {
+test('reports a failed copy and falls back to anti-entropy', async () => {
   const { refill, seen, copied, pass, follow } = refilling(true);
   follow(true);
   await pass(0);
@@ -84,7 +84,7 @@ test('a copy that fails is reported, and leaves the rest to comparisons', async 
   expect([refill.isCopying, seen.errors, seen.compared]).toEqual([false, [new Error('a record')], ['n2']]);
 });
 
-test('a copy that is not complete is tried again, but not for ever', async () => {
+test('retries an incomplete copy a limited number of times', async () => {
   const { refill, seen, copied, pass, follow } = refilling(true);
   follow(true);
   copied.resolve(false);
@@ -92,7 +92,7 @@ test('a copy that is not complete is tried again, but not for ever', async () =>
   expect([refill.isCopying, seen.copies.length]).toEqual([false, 8]);
 });
 
-test('a stop ends the copying, and waits for it', async () => {
+test('stopping cancels the copy and waits for it', async () => {
   const { refill, seen, copied, pass, follow } = refilling(true);
   follow(true);
   await pass(0);

@@ -1,4 +1,4 @@
-/** Who votes on which linearizable keys now: the cluster map expressed in data stores. */
+/** Derives from the cluster map which stores are the acceptors of each partition. */
 
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
@@ -7,7 +7,6 @@ import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
-/** The parts of the layout that are needed here. `ClusterLayout` in production. */
 export interface VotedLayout extends Pick<ClusterLayout, 'ownersOf'> {
   readonly map: Pick<ClusterMap, 'voters' | 'roundsFrom'>;
 }
@@ -24,25 +23,25 @@ export class VotingOwners {
     this.#layout = layout;
   }
 
-  /** The basis of all answers. It is the same object as long as nothing changes. */
+  /** The current map. Callers can compare it by identity to detect changes. */
   get map(): object {
     return this.#layout.map;
   }
 
-  /** Whether the map names any voters. */
+  /** True if the map lists any voting stores. */
   get areNamed(): boolean {
     return this.#layout.map.voters !== undefined;
   }
 
-  /** Leaders may only take greater rounds than this. */
+  /** The exclusive lower bound for ballots. */
   get roundsFrom(): number {
     return this.#layout.map.roundsFrom ?? 0;
   }
 
-  /** Returns the same object every time under one map. */
+  /** Returns the same object for as long as the map is unchanged. */
   groupsOf({ replication, partition }: KeyPartition): OwnerGroups {
     this.#follow();
-    // The layout gives all partitions with the same owners the same object.
+    // The layout returns the same object for all partitions with the same replicas.
     const owners = this.#layout.ownersOf(stableOwnerClass(replication), partition).groups;
     let groups = this.#groups.get(owners);
     if (groups === undefined) {
@@ -52,12 +51,12 @@ export class VotingOwners {
     return groups;
   }
 
-  /** The nodes that may lead: the present owners. Normally the first one does. */
+  /** Returns the current replicas, which are the nodes that may lead. The first one normally does. */
   replicasOf({ replication, partition }: KeyPartition): readonly NodeId[] {
     return this.#layout.ownersOf(stableOwnerClass(replication), partition).coordinatingReplicas;
   }
 
-  /** `undefined`: the store is lost. */
+  /** Returns `undefined` if the store is lost. */
   nodeOf(store: number): NodeId | undefined {
     this.#follow();
     return this.#nodes.get(store);

@@ -60,7 +60,7 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
   };
 }
 
-/** The replicas that must respond for a partition under the current map. Throws OperationError. */
+/** Returns the replicas that must respond for a partition under the current map. Throws OperationError. */
 function scannedOwners(
   { layout, peers, voters, store: ownStore }: BucketScanDependencies,
   name: string,

@@ -13,7 +13,7 @@ const request: Omit<PageRequest, 'partition'> = {
   recordsMax: 9,
 };
 
-/** A home that answers so many partitions at a time. `asked`: the partitions of each call. */
+/** A replica that returns up to `pagesMax` partitions per call. `asked` lists the partitions of each call. */
 function replicaOf(pagesMax: number): { readonly asked: number[][]; readonly pages: GatheredPages } {
   const asked: number[][] = [];
   const pageOf = (partition: PartitionId) => ({ records: [], through: undefined, hash: `tree ${partition}` });
@@ -36,26 +36,26 @@ async function hashes(pages: GatheredPages, partitions: readonly number[]): Prom
   return responses.map((response) => (response.kind === 'page' ? response.page.hash : response.reason));
 }
 
-test('what is wanted in one turn is asked for in one call, and what found no room in the next', async () => {
+test('combines concurrent requests into one call, and requests the overflow in the next', async () => {
   const { asked, pages } = replicaOf(2);
   expect(await hashes(pages, [1, 2, 3, 5, 8])).toEqual(['tree 1', 'tree 2', 'tree 3', 'tree 5', 'tree 8']);
   expect(asked).toEqual([[1, 2, 3, 5, 8], [3, 5, 8], [8]]);
 });
 
-test('a home that answers one at a time is asked for the others at once, each in a call of its own', async () => {
+test('sends parallel calls to a replica that returns one partition at a time', async () => {
   const { asked, pages } = replicaOf(1);
   expect(await hashes(pages, [1, 2, 3])).toEqual(['tree 1', 'tree 2', 'tree 3']);
   expect(asked).toEqual([[1, 2, 3], [2], [3]]);
 });
 
-test('an error of the home reaches everybody who waits for it', async () => {
+test('an error from the replica rejects all waiting requests', async () => {
   const pages = new GatheredPages({ read: () => Promise.reject(new Error('a bug')) });
   const reads = [1, 2].map((partition) => pages.read({ ...request, partition: partitionId(partition) }, 1));
   const outcomes = await Promise.allSettled(reads);
   expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
 });
 
-test('requests that differ are asked apart, and a failure is that of all in its call', async () => {
+test('sends incompatible requests separately, and a failure affects every request in its call', async () => {
   const { asked, pages } = replicaOf(9);
   const other = pages.read({ ...request, content: 'digests', partition: partitionId(7) }, 1);
   const older = pages.read({ ...request, partition: partitionId(8) }, 2);

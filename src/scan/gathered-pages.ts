@@ -1,6 +1,6 @@
 /**
- * Asks a home once for all partitions that a scan needs from it in the same turn of the event loop, because there are thousands
- * of small ones.
+ * Combines the page requests that a scan makes to one replica in the same event-loop iteration, because there are thousands of
+ * small partitions.
  */
 
 import type { PageClient, PageRequest, PageResponse, PagesClient } from './partition-pages.ts';
@@ -46,7 +46,7 @@ export class GatheredPages implements PageClient {
     try {
       await this.#askOnce(wanted);
     } catch (error) {
-      // This is a bug. The scan has to learn of it, unless it was answered before.
+      // This is a bug. Fail the requests that have no response yet, so that the scan sees it.
       for (const { failed } of wanted) failed(error);
     }
   }
@@ -64,7 +64,7 @@ export class GatheredPages implements PageClient {
     for (const [at, page] of pages.entries()) wanted[at]?.answered({ kind: 'page', page });
     const rest = wanted.slice(pages.length);
     if (rest.length === 0) return;
-    // The partitions are large, or the home runs an earlier release and answers one partition at a time.
+    // Either the partitions are large, or the replica runs an earlier release that returns one partition at a time.
     if (pages.length === 1) for (const page of rest) void this.#ask([page]);
     else void this.#ask(rest);
   }

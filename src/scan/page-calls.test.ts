@@ -10,7 +10,7 @@ import { OwnPages, PeerPages, pageCalls } from './page-calls.ts';
 import { type FailedPage, PartitionPages } from './partition-pages.ts';
 import { PartitionScan } from './partition-scan.ts';
 
-test('a partition that is handed over while its page waits is not taken for an empty one', async () => {
+test('does not report a partition as empty if it is transferred while its request is queued', async () => {
   const layout = { serving: 1 };
   const turn = Promise.withResolvers<void>();
   const pages = new PartitionPages({
@@ -41,7 +41,7 @@ test('a partition that is handed over while its page waits is not taken for an e
   expect(await own).toEqual({ kind: 'failed', reason: 'wrong-layout' });
 });
 
-test('a scan that needs a replica of release 0.1.0 says which node to upgrade', async () => {
+test('a scan that needs a replica on release 0.1.0 reports which node to upgrade', async () => {
   const peer = new PeerPages({
     peer: Hello.create(),
     call: (_call, _ms, responded) => responded({ kind: 'lost', reason: 'malformed' }),

@@ -1,4 +1,4 @@
-/** Pages of partitions between nodes: the handler of the call, and the homes that answer it. */
+/** The server and client sides of the `scanPartition` peer call. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
@@ -37,24 +37,23 @@ const contents = {
 } as const;
 
 const noBytes = new Uint8Array(0);
-/** This includes the time that a page waits for its turn and for the tokens of background work. */
+/** Includes the time that a request spends queued and throttled. */
 const timeoutMs = 10_000;
 
 export type PageCalls = Required<Pick<PeerCallHandlers, 'scanPartition'>>;
 
-/** Answers the pages that other nodes ask for. */
 export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'serving'>): PageCalls {
   return {
     scanPartition: async (call, { deadlineMs, placedBy }) => {
       const { replication, partition, further, from, to, withDeleted, recordsMax, reverse } = call;
       const partitions = [partition, ...further] as PartitionId[];
       if (partitions.some((each, at) => each <= (partitions[at - 1] ?? -1)))
-        throw new MalformedError('the partitions do not ascend');
+        throw new MalformedError('partitions are not in ascending order');
       const content = (['keys', 'digests', 'records'] as const).find(
         (name) => contents[name] === call.content,
       );
-      if (content === undefined) throw new MalformedError(`pages have no content ${call.content}`);
-      // Copied, because the bytes of a call are part of its frame, which may be used again while the disk is read.
+      if (content === undefined) throw new MalformedError(`unknown page content ${call.content}`);
+      // Copy the keys, which alias a frame that may be reused during the disk read.
       const range = to.length === 0 ? undefined : { from: from.slice(), to: to.slice(), reverse };
       const request = {
         ownerClass: replication as OwnerClass,
@@ -73,7 +72,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
       }
       // Under a newer map this node may have dropped the partitions before it read them.
       if (placedBy !== layout.serving)
-        throw new WrongLayoutError('the cluster map changed while the page waited for its turn');
+        throw new WrongLayoutError('the cluster map changed while the page request was queued');
       const [first, ...rest] = read.map((page) => messageOf(page, reverse)) as [ScannedPartition];
       return { $case: 'scannedPartition', value: { ...first, further: rest } };
     },
@@ -96,7 +95,6 @@ function messageOf({ records, through, hash }: PartitionPage, reverse: boolean):
   };
 }
 
-/** This node's own pages. */
 export class OwnPages implements PagesClient {
   readonly #pages: PartitionPages;
   readonly #layout: Pick<ClusterLayout, 'serving'>;
@@ -110,7 +108,7 @@ export class OwnPages implements PagesClient {
     if (placedBy !== this.#layout.serving) return failed('wrong-layout');
     try {
       const pages = await this.#pages.read(request);
-      // As in `pageCalls`.
+      // Under a newer map this node may have dropped the partitions before it read them.
       return placedBy === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
     } catch (error) {
       if (error instanceof EngineError) return failed('storage-failed');
@@ -119,7 +117,6 @@ export class OwnPages implements PagesClient {
   }
 }
 
-/** The pages of another node. */
 export class PeerPages implements PagesClient {
   readonly #link: Pick<PeerLink, 'call' | 'peer'>;
 
@@ -129,11 +126,11 @@ export class PeerPages implements PagesClient {
 
   async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
     const reply = await this.#ask(request, placedBy);
-    // Only 0.1.0 leaves the newest storage format out of its handshake.
+    // Only release 0.1.0 omits the newest storage format from its handshake.
     if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
     const { range, recordsMax } = request;
     if (reply.reverse || range?.reverse !== true) return responseOf(reply, request);
-    // The other node does not know descending order.
+    // The peer doesn't support descending order.
     const ascending = { ...range, reverse: false };
     const first = responseOf(reply, { ...request, range: ascending });
     if (first.kind === 'failed') return first;
@@ -158,7 +155,7 @@ export class PeerPages implements PagesClient {
     };
     const store = this.#link.peer?.replicaId;
     const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, placedBy });
-    // A node that has lost its disk in the meantime is not the replica that was chosen.
+    // If the node's store was replaced during the call, it is no longer the replica that the scan chose.
     if (this.#link.peer?.replicaId !== store) return failed('lost');
     if (outcome.kind === 'reply') return outcome.value;
     return failed(outcome.kind === 'error' ? reasonOf(outcome.error.kind) : outcome.kind);
@@ -190,7 +187,7 @@ function responseOf(reply: ScannedPartition, request: PagesRequest): PagesRespon
   return isRight ? { kind: 'pages', pages: pages.map(pageOf) } : failed('lost');
 }
 
-/** Whether all keys are in order and in the range, so that the scan can continue after them. */
+/** Returns true if all keys are sorted and in range, so that the scan can continue after them. */
 function isPageOf({ records, through }: ScannedPartition, { range }: Pick<PagesRequest, 'range'>): boolean {
   const keys = records.map(({ key }) => key);
   if (range === undefined) return keys.length === 0 && through.length === 0;
@@ -229,9 +226,8 @@ function bytesOf(text: string | undefined): Uint8Array {
 }
 
 /**
- * Builds a descending page from a node whose release only lists in ascending order. This reads the whole range for each page.
- * `first`: the first page of the range in ascending order. `read`: reads the part of the range after a record key. `recordsMax`:
- * for the returned page, which begins with the last record of the range.
+ * Builds a descending page from a peer whose release only supports ascending order. This reads the whole range for each page.
+ * `first` is the first ascending page, and `read` fetches the page after a record key. The result has up to `recordsMax` records.
  */
 async function reversedPage(
   first: PartitionPage,
@@ -250,7 +246,7 @@ async function reversedPage(
     const response = await read(page.through);
     if (response.kind === 'failed') return response;
     page = response.pages[0] as PartitionPage;
-    // Only if the hash was the same before every page do they all show the same records.
+    // The pages form a consistent snapshot only if they all have the same hash.
     if (page.hash !== hash) hash = undefined;
   }
   const records = last.toReversed();
@@ -258,7 +254,7 @@ async function reversedPage(
   return { kind: 'pages', pages: [{ records, through, hash }] };
 }
 
-/** The last records that fit into a page: at least one. */
+/** Returns the trailing records that fit in a page, and always at least one. */
 function fitting(records: readonly PagedRecord[], recordsMax: number): readonly PagedRecord[] {
   let from = records.length;
   for (let bytes = 0; from > 0 && records.length - from < recordsMax && bytes < pageBytesMax; from--) {

@@ -36,7 +36,7 @@ function entry(key: number, value: Uint8Array | undefined): StoredEntry {
   ];
 }
 
-test('the hash is of the moment in which the walk begins, whatever is written during it', async () => {
+test('the hash matches the snapshot, despite concurrent writes', async () => {
   let writes = 0;
   const pages = new PartitionPages({
     env: new FakeEnv(),
@@ -51,7 +51,7 @@ test('the hash is of the moment in which the walk begins, whatever is written du
   expect(writes).toBe(1);
 });
 
-test('a page tells how far it has looked, deletions included, and damaged records are in it', async () => {
+test('a page reports how far it read, including tombstones, and lists corrupt records', async () => {
   const stored: readonly StoredEntry[] = [
     entry(1, undefined),
     [Uint8Array.of(2), { kind: 'damaged' }],
@@ -78,7 +78,7 @@ test('a page tells how far it has looked, deletions included, and damaged record
   expect(all.through).toBeUndefined();
 });
 
-test('the pages of several partitions end where there is no room for more, between two of them or within one', async () => {
+test('a full response can end between two partitions or within one', async () => {
   const held = [[1, 2], [], [3, 4], [5], []];
   const pages = new PartitionPages({
     env: new FakeEnv(),
@@ -107,7 +107,7 @@ test('the pages of several partitions end where there is no room for more, betwe
   ]);
 });
 
-test('a node that only lists in ascending order is read to the end for its last records', async () => {
+test('builds a descending page from a node that only supports ascending order', async () => {
   const keys = [1, 2, 3, 4, 5, 6, 7];
   const asked: number[] = [];
   const link = (hashOf: (from: number) => number) => ({
@@ -136,7 +136,7 @@ test('a node that only lists in ascending order is read to the end for its last 
   expect(await read((from) => 64 + from, 9)).toEqual([[6, 5, 4, 3, 2, 1], undefined, undefined]);
 });
 
-test('a few pages are under way at a time, and one that nobody waits for any more is not read', async () => {
+test('limits concurrent reads, and skips a request whose deadline has passed', async () => {
   const env = new FakeEnv();
   let begun = 0;
   const grants: (() => void)[] = [];

@@ -1,4 +1,4 @@
-/** Lists the records of a partition on this node's disk, page by page. This is how a home answers a scan. */
+/** The replica side of a scan: lists a partition's local records, page by page. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
@@ -14,34 +14,32 @@ import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
 
-/** What to list of a partition. */
 export interface PageRequest {
   readonly ownerClass: OwnerClass;
   readonly partition: PartitionId;
-  /** `undefined`: only the hash is needed. */
+  /** Undefined if only the hash is needed. */
   readonly range: RecordRange | undefined;
   /** What to return for each record besides its key. */
   readonly content: 'keys' | 'digests' | 'records';
-  /** Whether to list records that no longer have a value. */
   readonly withDeleted: boolean;
   readonly recordsMax: number;
 }
 
-/** The same of several partitions, in ascending order: at least one. */
+/** A request for one or more partitions, in ascending order. */
 export interface PagesRequest extends Omit<PageRequest, 'partition'> {
   readonly partitions: readonly PartitionId[];
 }
 
-/** One record of a page. `digest` is empty where it was not asked for. */
+/** One record of a page. `digest` is empty unless it was requested. */
 export interface PagedRecord extends ListedRecord {
-  /** `undefined`: the record was not requested, or is damaged. */
+  /** Undefined if the record was not requested or is corrupt. */
   readonly record: Uint8Array | undefined;
 }
 
 export interface PartitionPage extends ListedPage<PagedRecord> {
   /**
-   * The hash of everything that the node held of the partition when the listing began. Homes with equal hashes hold the same.
-   * `undefined`: not known, because a change was on its way to the disk, or the tree is being built.
+   * The partition's Merkle root when the listing started. Replicas with equal hashes hold the same data. Undefined if a write was
+   * still queued for the disk, or if the tree is being built.
    */
   readonly hash: string | undefined;
 }
@@ -55,52 +53,49 @@ export interface FailedPage {
   readonly isUnsupported?: boolean;
 }
 
-/** A home of a partition. `placedBy`: the number of the cluster map that makes it one. */
+/** Reads pages from a replica. `placedBy` is the version of the cluster map that assigns the partition to it. */
 export interface PageClient {
   read(request: PageRequest, placedBy: number): Promise<PageResponse>;
 }
 
-/** Pages of the first partitions that were requested: at least one. */
+/** The pages of a nonempty prefix of the requested partitions. */
 export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
 
-/** A home of several partitions. */
 export interface PagesClient {
   read(request: PagesRequest, placedBy: number): Promise<PagesResponse>;
 }
 
 export interface PartitionPagesDependencies {
   readonly env: Pick<Env, 'clock' | 'rarePath'>;
-  /** See `RecordStore.blocksWithin`. Shows the state at the first `next()`. Rejects with EngineError. */
+  /** See `RecordStore.blocksWithin`. Reads a snapshot taken at the first `next()`. Rejects with EngineError. */
   readonly blocks: (
     partitions: readonly PartitionId[],
     range: RecordRange,
     expected: number,
   ) => AsyncIterable<readonly StoredBlock[]>;
-  /** The present hash of the partition's tree. `undefined`: the tree does not match exactly what is on the disk. */
+  /** Returns the partition's Merkle root, or `undefined` if the tree may not match the disk. */
   readonly hashOf: (ownerClass: OwnerClass, partition: PartitionId) => string | undefined;
   readonly throttle: Throttle;
 }
 
-/** The most records in all pages of one request. */
+/** The maximum number of records across all pages of one request. */
 export const pageRecordsMax = 1_024;
-/** The pages end with the record that reaches this size. */
+/** A response ends with the record that brings it to this size. */
 export const pageBytesMax: number = 256 * 1024;
-/**
- * The pages also end after this many records were read, including deletions that are left out and values that were not requested.
- */
+/** A response also ends after this many records have been read, including skipped tombstones and values that were not requested. */
 const readRecordsMax = 4_096;
 const readBytesMax = 4 * 2 ** 20;
-/** The requests that may be read, or wait for tokens, at the same time. More would only delay clients and fill the memory. */
+/** The maximum number of requests that are reading or throttled at once. More would only delay clients and use more memory. */
 const readsMax = 4;
 
-/** The hash of a partition's Merkle tree. Returns `undefined` while the tree may not match the disk. */
+/** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */
 export function storedTreeHash(
   replica: { changesIn(partition: PartitionId): Iterable<unknown> },
   trees: PartitionTrees,
   ownerClass: OwnerClass,
   partition: PartitionId,
 ): string | undefined {
-  // The trees count changes before they are on the disk.
+  // The trees include writes that are still queued for the disk.
   for (const _ of replica.changesIn(partition)) return undefined;
   const hash = trees.treesOf(partition)?.[trees.replications.indexOf(ownerClass)]?.hash;
   return hash && `${hash.high}.${hash.low}`;
@@ -111,7 +106,7 @@ interface PartitionTrees {
   treesOf(partition: PartitionId): readonly { readonly hash: ReturnType<Hash64> }[] | undefined;
 }
 
-/** Nobody waits for the page any more. */
+/** The request's deadline passed while it was queued. */
 export class PageExpiredError extends Error {
   override readonly name = 'PageExpiredError';
 }
@@ -125,8 +120,8 @@ export class PartitionPages {
   }
 
   /**
-   * Returns a page for each partition, in their order, until there is no room for more, but at least for the first. `deadlineMs`:
-   * monotonic. Rejects with EngineError, and with PageExpiredError if the request's turn comes after the deadline.
+   * Returns one page per partition, in order, until the response is full. The first partition always gets a page. Rejects with
+   * EngineError, or with PageExpiredError if the request is still queued at `deadlineMs` (monotonic).
    */
   async read(
     request: PagesRequest,
@@ -136,7 +131,7 @@ export class PartitionPages {
     if (range === undefined)
       return this.#hashes(request).map((hash) => ({ records: [], through: undefined, hash }));
     return await this.#reads.run(async () => {
-      if (this.#deps.env.clock.monotonicMs() >= deadlineMs) throw new PageExpiredError('nobody waits for it');
+      if (this.#deps.env.clock.monotonicMs() >= deadlineMs) throw new PageExpiredError('the deadline passed while the page request was queued');
       const { pages, readRecords, readBytes } = await this.#list(request, range);
       await this.#deps.throttle.take(readRecords, readBytes);
       return pages;
@@ -145,7 +140,7 @@ export class PartitionPages {
 
   #hashes({ ownerClass, partitions }: PagesRequest): readonly (string | undefined)[] {
     const { env, hashOf } = this.#deps;
-    // Rare path, safe: without a hash, the records themselves are compared.
+    // Fault injection point. This is safe because the scan compares the records if there is no hash.
     return partitions.map((partition) =>
       env.rarePath('scan-without-hash') ? undefined : hashOf(ownerClass, partition),
     );
@@ -154,11 +149,11 @@ export class PartitionPages {
   async #list(request: PagesRequest, range: RecordRange): Promise<PagesInProgress> {
     const { env, blocks } = this.#deps;
     const { partitions } = request;
-    // Rare path, safe: the scan continues after the last record.
+    // Fault injection point. This is safe because the scan continues after the last record.
     const recordsMax = env.rarePath('scan-page-of-one') ? 1 : Math.min(pageRecordsMax, request.recordsMax);
-    // One extra record shows that there are more.
+    // Read one extra record to detect whether there are more.
     const walk = blocks(partitions, range, recordsMax + 1)[Symbol.asyncIterator]();
-    // The first call fixes the moment that the walk shows. The hashes must be of the same moment, so nothing may come in between.
+    // The first `next()` takes the snapshot. The hashes must match it, so nothing may run between these two lines.
     let next = walk.next();
     const hashes = this.#hashes(request);
     const listed = new PagesInProgress({ ...request, recordsMax }, hashes, env.clock.wallMicros());
@@ -178,12 +173,12 @@ export class PartitionPages {
   }
 }
 
-/** Pages of one partition after the other, and how much was read for them. */
+/** Accumulates the pages of consecutive partitions, and counts the data read for them. */
 class PagesInProgress {
   readonly pages: PartitionPage[] = [];
   readRecords = 0;
   readBytes = 0;
-  /** The records of the present partition. */
+  /** The records of the current partition. */
   #records: PagedRecord[] = [];
   /** The last key that was read. */
   #through: Uint8Array | undefined;
@@ -216,7 +211,7 @@ class PagesInProgress {
     return true;
   }
 
-  /** The partitions before this index are finished. */
+  /** Finishes the pages of all partitions before this index. */
   endBefore(at: number): void {
     while (this.pages.length < at) this.#end(undefined);
   }
@@ -256,7 +251,7 @@ class PagesInProgress {
     this.#listedBytes += record.key.length + (record.record?.length ?? 0);
   }
 
-  /** `undefined`: the record is damaged. That includes bytes that pass their checksum but cannot be decoded. */
+  /** Returns `undefined` for a corrupt record, including one that passes its checksum but can't be decoded. */
   #isLive(read: StoredRead): boolean | undefined {
     if (read.kind !== 'found') return read.kind === 'absent' ? false : undefined;
     try {

@@ -1,9 +1,8 @@
 /**
- * Reads one partition from as many of its homes as a level asks for.
+ * Reads one partition from as many replicas as the consistency level requires.
  *
- * The nearest home lists its records, and the others return the hashes of their trees for the partition. If all hashes are equal,
- * the list stands for all homes. Otherwise every home lists its records with their digests, and keys that differ are read like
- * any Get.
+ * The nearest replica lists its records, and the rest return their Merkle roots. If all roots match, that one list is enough.
+ * Otherwise every replica lists its records with digests, and keys that differ are read like a normal Get.
  */
 
 import { mostResponses, nearestReplicas, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
@@ -25,80 +24,74 @@ import { digestName64 } from '../env/xxhash.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PageClient, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
 
-/** Who owns a partition, and how many owners have to answer. */
+/** A partition's replicas, and how many of them must respond. */
 export interface ScannedOwners {
   readonly ownerClass: OwnerClass;
   readonly groups: readonly ResponseGroup[];
-  /** The number of the map with these owners. */
   readonly layoutVersion: number;
 }
 
 export interface PartitionScanDependencies {
   readonly env: Env;
   readonly clientOf: (node: NodeId) => PageClient;
-  /** The nodes that are up, the nearest first. */
+  /** Returns the nodes that are up, nearest first. */
   readonly nearest: (nodes: readonly NodeId[]) => readonly NodeId[];
   readonly layout: Pick<ClusterLayout, 'reached'>;
   readonly throttle: Throttle;
 }
 
-/** What is read of a partition. */
 export interface ScannedContent<Read> {
-  /** Throws OperationError if there is no such bucket any more. */
+  /** Throws OperationError if the bucket no longer exists. */
   readonly ownersOf: (partition: PartitionId) => ScannedOwners;
   readonly records: boolean;
-  /** Whether to include keys that no longer have a value. */
   readonly withDeleted: boolean;
   /**
-   * Reads a key on which the homes differ, at the level of the scan. `undefined`: the key is left out. Rejects with an error that
-   * ends the scan.
+   * Reads a key whose replicas differ, at the scan's consistency level. Resolves with `undefined` to skip the key. A rejection ends
+   * the scan.
    */
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   readonly recordsMax: number;
-  /** Whether to return only one key of each group, which stands for all. */
+  /** True to return only one key from each key group. */
   readonly groups?: boolean | undefined;
 }
 
-/** One key that was found. */
 export type FoundKey<Read> =
-  /** All homes that were asked hold this record. `record`: set if it was requested. */
+  /** All queried replicas hold this record. `record` is set only if it was requested. */
   | { readonly kind: 'held'; readonly recordKey: Uint8Array; readonly record: Uint8Array | undefined }
   | { readonly kind: 'read'; readonly recordKey: Uint8Array; readonly read: Read };
 
-/** A part of a partition. */
 export interface ScannedPart<Read> {
-  /** In the order in which the range is read. */
+  /** The keys, in scan order. */
   readonly found: readonly FoundKey<Read>[];
-  /** The range is finished up to this record key. `undefined`: it is finished. */
+  /** The last record key that this part covers, or `undefined` if it reaches the end of the range. */
   readonly through: Uint8Array | undefined;
   /** The approximate size in memory. */
   readonly bytes: number;
 }
 
-/** How often a part is started again because a home has failed, with other homes or after a pause with the same ones. */
+/** The maximum number of attempts to read a part when replicas fail. */
 const attemptsMax = 8;
 const pauseMs = 100;
-/** Longer than nodes take to learn of a new map. */
+/** Longer than a new map takes to reach all nodes. */
 const newMapMs = 10_000;
-/** The approximate memory for a key, besides its bytes and its record. */
+/** The approximate memory overhead of a key, excluding its bytes and its record. */
 const keyBytes = 200;
-/** Keys that are read at the same time. */
+/** The maximum number of concurrent key reads. */
 const readsMax = 32;
-/** Reading one key from several homes costs as much as listing this many records. */
+/** Reading one key from several replicas costs as much as listing this many records. */
 const recordsPerRead = 20;
 
 type Replicas = readonly [NodeId, ...NodeId[]];
 
-/** One partition of one scan. */
 export class PartitionScan<Read> {
   readonly #deps: PartitionScanDependencies;
   readonly #content: ScannedContent<Read>;
   readonly #partition: PartitionId;
-  /** The homes that have failed, and why. They are asked again only if there are too few others. */
+  /** The replicas that have failed. They are retried only if too few other replicas are up. */
   readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
   /** The replicas that failed because their release has no scans. */
   readonly #unsupported = new Set<NodeId>();
-  /** The hashes have differed before, so they probably still do. */
+  /** True once the Merkle roots have differed, since they probably still do. */
   #differs = false;
 
   constructor(deps: PartitionScanDependencies, content: ScannedContent<Read>, partition: PartitionId) {
@@ -107,7 +100,7 @@ export class PartitionScan<Read> {
     this.#partition = partition;
   }
 
-  /** The first part of a range. Rejects with OperationError, and with the errors of `read`. */
+  /** Returns the first part of a range. Rejects with OperationError, or with an error from `read`. */
   async next(range: RecordRange): Promise<ScannedPart<Read>> {
     for (let attempt = 1; ; attempt++) {
       const owners = this.#content.ownersOf(this.#partition);
@@ -117,13 +110,13 @@ export class PartitionScan<Read> {
         return this.#content.groups === true ? { ...part, ...firstOfGroups(part.found, part.through) } : part;
       if (attempt === attemptsMax) throw this.#failure(owners);
       if (part === 'other-map') await this.#newerMap(owners);
-      // Other homes are asked at once. The same ones may only have been busy, so there is a pause first.
+      // Try different replicas immediately, but back off before retrying the same ones, which may be overloaded.
       else if (this.#choose(owners).every((replica) => replicas.includes(replica)))
         await sleep(this.#deps.env.timers, pauseMs * attempt);
     }
   }
 
-  /** Throws OperationError if too few homes are up. */
+  /** Throws OperationError if too few replicas are up. */
   #choose({ groups }: ScannedOwners): Replicas {
     const [first] = groups;
     const nodes =
@@ -138,7 +131,7 @@ export class PartitionScan<Read> {
         : [...up.filter((node) => !hasFailed(node)), ...up.filter((node) => hasFailed(node))];
     const chosen = nearestReplicas(groups, ordered);
     if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
-    // Without any group, nobody owns the partition at this moment.
+    // If there are no groups, the partition currently has no replicas.
     const nobody = { kind: 'not-enough-replicas', required: 1, alive: 0 } as const;
     throw tooFewUp(groups, (node) => up.includes(node)) ?? new OperationError(nobody);
   }
@@ -160,13 +153,13 @@ export class PartitionScan<Read> {
       const isEqual = first.hash !== undefined && others.every(({ hash }) => hash === first.hash);
       if (isEqual || others.length === 0) return await this.#settle(range, first, []);
       this.#differs = true;
-      // Up to where the first home came, and no further.
+      // List only as far as the first replica's page reached.
       if (first.through !== undefined) listed = rangeThrough(range, first.through);
     }
     const pages = await this.#ask(owners, replicas, (at) => ({
       range: listed,
       content: at === 0 && this.#content.records ? 'records' : 'digests',
-      // One home may have a value while another has its deletion.
+      // One replica may have a value where another has a tombstone.
       withDeleted: true,
     }));
     if (typeof pages === 'string') return pages;
@@ -235,7 +228,7 @@ export class PartitionScan<Read> {
   }
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
-    // This node or the other one has a newer map, and the other one may have gone back to its old map.
+    // Either node may have the newer map. The wait is limited because the peer may have reverted to its old map.
     await Promise.race([
       this.#deps.layout.reached(layoutVersion + 1),
       sleep(this.#deps.env.timers, newMapMs),
@@ -264,7 +257,7 @@ function bytesOf({ records }: PartitionPage): number {
   return records.reduce((sum, { key, record }) => sum + keyBytes + key.length + (record?.length ?? 0), 0);
 }
 
-/** A home that sends a record leaves the digest to the receiver. */
+/** Computes the digest, which a replica omits when it sends the full record. */
 function withDigest(listed: PagedRecord): PagedRecord {
   return listed.record === undefined ? listed : { ...listed, digest: digestName64(listed.record) };
 }

@@ -9,7 +9,7 @@ import { type FoundKeys, scanRange, scanStart } from './range-scan.ts';
 const partitions = 256;
 const replica = nodeId('n1');
 
-/** A scan of one key for each partition, whose record has so many bytes. `asked`: the partitions that the home was asked for, in order. */
+/** Scans one record of the given size per partition. `asked` lists the requested partitions in order. */
 function scanOf(bytesOf: (partition: number) => number): {
   readonly asked: number[];
   readonly parts: AsyncGenerator<FoundKeys<never>, void, undefined>;
@@ -53,7 +53,7 @@ async function take(parts: AsyncGenerator<FoundKeys<never>>, count: number): Pro
   return keys;
 }
 
-test('of large records no more than a megabyte is read ahead, and of small ones many partitions are', async () => {
+test('reads ahead at most a megabyte of large records, but many partitions of small ones', async () => {
   const large = scanOf(() => 100_000);
   await take(large.parts, 60);
   expect(large.asked.length - 60).toBeLessThanOrEqual(10);
@@ -62,7 +62,7 @@ test('of large records no more than a megabyte is read ahead, and of small ones 
   expect(small.asked.length - 60).toBeGreaterThan(20);
 });
 
-test('what turns out to be too much is given up, and read again in its turn', async () => {
+test('discards read-ahead that exceeds the buffer and reads it again later', async () => {
   const { asked, parts } = scanOf((partition) => (partition < 100 ? 10 : 100_000));
   const keys = await take(parts, partitions);
   expect(keys).toEqual(Array.from({ length: partitions }, (_, partition) => partition));

@@ -1,6 +1,6 @@
 /**
- * Finds all keys of a range: partition by partition, and in each partition in the order of the keys. While one partition is
- * answered, the next ones are read, so that thousands of small partitions do not need as many round trips.
+ * Scans a range partition by partition, in key order within each. It reads ahead, so that thousands of small partitions don't each
+ * cost a round trip.
  */
 
 import type { Strength } from '../core/coordinator/consistency-level.ts';
@@ -16,25 +16,23 @@ import {
   type ScannedPart,
 } from './partition-scan.ts';
 
-/** What a scan is about. */
 export interface RangeScanOptions<Read> extends Omit<ScannedContent<Read>, 'recordsMax'> {
   readonly range: RecordRange;
-  /** The whole range lies in this partition. Missing: it may lie in any. */
+  /** Set if the whole range is in one partition. */
   readonly partition?: PartitionId | undefined;
   readonly from: ScanPosition;
-  /** The most keys to return. Default: all. */
+  /** The maximum number of keys to return. Unlimited by default. */
   readonly limit?: number | undefined;
 }
 
-/** Some of the keys, in order. There may be none. */
+/** A possibly empty batch of keys, in order. */
 export interface FoundKeys<Read> {
   readonly partition: PartitionId;
   readonly found: readonly FoundKey<Read>[];
-  /** Where the scan continues after these keys. `undefined`: it is finished. */
+  /** The position after these keys, or `undefined` at the end of the scan. */
   readonly next: ScanPosition | undefined;
 }
 
-/** Finds the keys of a range of one bucket, at a level. */
 export type ScanBucket = <Read>(
   bucket: string,
   strength: Strength,
@@ -43,22 +41,19 @@ export type ScanBucket = <Read>(
 
 export const scanStart: ScanPosition = { partition: partitionId(0), after: undefined };
 
-/** The partitions that are read at the same time, at first and at most. */
+/** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
 const aheadMax = 128;
-/** As long as partitions have no more keys than this, twice as many are read ahead. */
+/** The read-ahead doubles after each partition with at most this many keys. */
 const fewKeys = 128;
 
-/** Records that are read at once for a list of groups. This is enough for many small groups, and little of a large one. */
+/** The page size for listing key groups. It covers many small groups without reading much of a large one. */
 const groupRecordsMax = 128;
 
-/**
- * A client may stop reading at any time, and the node holds what was read ahead for it. This is the limit, apart from a single
- * larger part.
- */
+/** The limit on buffered read-ahead, which the node holds even if the client stops reading. A single part may exceed it. */
 const aheadBytesMax = 2 ** 20;
 
-/** A partition that is read ahead of its turn. */
+/** The read-ahead of one partition. */
 class Reading<Read> {
   readonly partition: PartitionId;
   readonly scan: PartitionScan<Read>;
@@ -74,18 +69,18 @@ class Reading<Read> {
     this.#range = range;
     this.#held = held;
     this.#first = this.#readAhead();
-    // Errors are handled when the partition's turn comes.
+    // Errors are handled when the scan reaches this partition.
     this.#first.catch(() => undefined);
   }
 
-  /** The first part. The partition's turn has come. */
+  /** Returns the first part. Call it when the scan reaches this partition. */
   async first(): Promise<ScannedPart<Read>> {
     this.#isItsTurn = true;
     this.#held.bytes -= this.#bytes;
     return (await this.#first) ?? (await this.scan.next(this.#range));
   }
 
-  /** `undefined`: there was no room for the part, and it has to be read again. */
+  /** Resolves with `undefined` if the part doesn't fit in the buffer and must be read again. */
   async #readAhead(): Promise<ScannedPart<Read> | undefined> {
     const part = await this.scan.next(this.#range);
     if (this.#isItsTurn) return part;
@@ -97,14 +92,14 @@ class Reading<Read> {
   }
 }
 
-/** The bytes of all parts that were read ahead and wait for their turn. */
+/** The total size of the buffered parts. */
 interface HeldBytes {
   bytes: number;
 }
 
 /**
- * Rejects with OperationError, and with the errors of `read`. Everything returned before that stays valid, and a new scan may
- * continue from the last `next` on any node. `partitions`: their number in the cluster.
+ * Scans a range. Rejects with OperationError, or with an error from `read`. Earlier results stay valid, and a new scan can resume
+ * from the last `next` on any node.
  */
 export async function* scanRange<Read>(
   dependencies: PartitionScanDependencies,
@@ -121,7 +116,7 @@ export async function* scanRange<Read>(
   const content = { ...options, recordsMax };
   const ahead: Reading<Read>[] = [];
   const held: HeldBytes = { bytes: 0 };
-  /** The first parts that were answered, and their bytes. The next ones will probably have a similar size. */
+  /** The count and total size of the first parts returned so far, used to estimate the size of the next ones. */
   const seen = { parts: 0, bytes: 0 };
   let width = aheadMin;
   let following: number = from.partition;
@@ -133,10 +128,10 @@ export async function* scanRange<Read>(
     ahead.push(new Reading(scan, partition, rest, held));
   };
   for (;;) {
-    // Many are started together, so that their calls to other nodes share a write to the socket, and so do the answers.
+    // Start reads in batches, so that the requests share a socket write, and so do the responses.
     if (ahead.length <= width >> 1) while (ahead.length < width && following <= last) begin();
     const reading = ahead.shift();
-    // The scan continues from the very end of the range.
+    // The scan resumed at the very end of the range.
     if (reading === undefined) return yield { partition: last, found: [], next: undefined };
     const { partition, scan } = reading;
     let keys = 0;
@@ -149,7 +144,7 @@ export async function* scanRange<Read>(
       part = await scan.next(rangeBehind(range, part.through));
     }
     keys += part.found.length;
-    // Partitions have about equal sizes, so half of the room is enough for nearly all that are started.
+    // Partitions are similar in size, so aiming for half of the buffer leaves room for nearly every read.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
     const wanted = keys <= fewKeys ? width * 2 : width >> 1;
     width = Math.max(aheadMin, Math.min(aheadMax, fitting, wanted));

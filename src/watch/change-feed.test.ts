@@ -32,7 +32,7 @@ const all: ChangesQuery['keys'] = {
 };
 const keyOf = (name: string): Uint8Array => Buffer.from(name);
 
-/** A node with one partition, whose disk is as slow as a test wants. */
+/** A node with one partition and a disk whose speed the test controls. */
 function node(logBytes = 64 * 1024) {
   const env = new FakeEnv();
   const records = new Map<string, string>();
@@ -79,7 +79,7 @@ function node(logBytes = 64 * 1024) {
 const told = (found: FoundChanges | undefined): readonly string[] | undefined =>
   found?.entries.map(({ key, record }) => `${Buffer.from(key)}=${Buffer.from(record)}`);
 
-test('who waits is told of a change when it is on the disk', async () => {
+test('notifies a waiting reader once the change is on the disk', async () => {
   const { env, feed, put, query, storeLater } = node();
   let heard: readonly string[] | undefined;
   const read = feed.read(query(), env.clock.monotonicMs() + 5_000).then((found) => {
@@ -94,7 +94,7 @@ test('who waits is told of a change when it is on the disk', async () => {
   expect(heard).toEqual(['a=1']);
 });
 
-test('a change right behind a new cluster map is told to who waited', async () => {
+test('notifies a waiting reader of a change right after a new cluster map', async () => {
   const { env, feed, put, query } = node();
   const behind = query();
   const read = feed.read(behind, env.clock.monotonicMs() + 5_000);
@@ -106,7 +106,7 @@ test('a change right behind a new cluster map is told to who waited', async () =
   expect(told(await feed.read({ ...behind, position: 0 }, 0))).toEqual(['a=1']);
 });
 
-test('a key that has changed three times is told once, as it is', async () => {
+test('reports a key that changed three times once, with its current value', async () => {
   const { feed, put, query } = node();
   const behind = query();
   for (const value of ['1', '2', '3']) put('a', value);
@@ -116,7 +116,7 @@ test('a key that has changed three times is told once, as it is', async () => {
   expect(found?.position).toBe(4);
 });
 
-test('a reader that was overtaken is told so, and costs no memory', async () => {
+test('a reader that falls behind the log is notified and uses no memory', async () => {
   const { env, feed, put, query } = node(8 * 1024);
   const behind = query();
   for (let n = 0; n < 10_000; n++) put(`key ${n}`, 'x');
@@ -127,7 +127,7 @@ test('a reader that was overtaken is told so, and costs no memory', async () => 
   expect(await next).toMatchObject({ entries: [] });
 });
 
-test('a reader that missed a deletion which has been collected since is told that it was overtaken', async () => {
+test('a reader that missed a since-collected tombstone loses its position', async () => {
   const { feed, put, collect, query } = node();
   const behind = query();
   put('a', 'deleted');
@@ -138,7 +138,7 @@ test('a reader that missed a deletion which has been collected since is told tha
   expect(told(await feed.read(level, 0))).toEqual(['b=1']);
 });
 
-test('a log that nobody asks for is dropped, and the next one has another name', () => {
+test('drops an idle log, and gives the next one a new name', () => {
   const { env, feed, query, isKept } = node();
   const before = query();
   env.advance(9_000);
@@ -153,7 +153,7 @@ test('a log that nobody asks for is dropped, and the next one has another name',
   expect(feed.logOf(before)).toBeUndefined();
 });
 
-test('a comparison is told no place of a log before all that is older than the log is on the disk', async () => {
+test('reports no position to anti-entropy until all changes from before the log are on the disk', async () => {
   const { env, feed, put, query } = node();
   query();
   put('a', '1');
@@ -163,7 +163,7 @@ test('a comparison is told no place of a log before all that is older than the l
   expect(feed.writtenPlace).toEqual({ log: 1, position: 1 });
 });
 
-test('who waits to be settled is answered when the node stops', async () => {
+test('responds to a pending sync when the node stops', async () => {
   const { env, feed, query } = node();
   const settled = new SettledChanges({
     env,

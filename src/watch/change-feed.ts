@@ -1,7 +1,6 @@
 /**
- * This node as a home whose changes are followed. It keeps a log of changes while somebody follows it, and tells followers what
- * has changed after their position. Followers keep their positions themselves, so nothing is queued here. Values are read when
- * they are sent.
+ * The replica side of a watch. It keeps a change log while there are followers, and returns the changes after a follower's
+ * position. Followers track their own positions, so nothing is queued here. Values are read when they are sent.
  */
 
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
@@ -19,19 +18,18 @@ import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
-/** Where a record belongs. */
 export interface ChangedPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
 }
 
 /**
- * The record in the form that a client may see. `damaged`: it will change again when it is repaired. `forgotten`: it was deleted,
- * and the deletion has been collected since. Throws EngineError.
+ * Returns the record as a client may see it. A `damaged` record will produce another change when it is repaired. `forgotten` means
+ * that the key was deleted and its tombstone has been collected. Throws EngineError.
  */
 export type ShowRecord = (recordKey: Uint8Array) => Uint8Array | 'damaged' | 'forgotten';
 
-/** Followers get no record of a linearizable key, because only its leader knows its state. */
+/** Omits the records of linearizable keys, because only the leader knows their state. */
 export function showRecords(
   layout: Pick<ClusterLayout, 'bucketOf'>,
   records: { read(recordKey: Uint8Array): StoredRead },
@@ -55,13 +53,13 @@ export interface ChangeFeedDependencies {
   readonly env: Env;
   readonly layout: WatchedLayout;
   readonly shown: ShowRecord;
-  /** Resolves when the newest change of the record is on the disk. `undefined`: it is. */
+  /** Resolves when the record's newest change has been written to the disk. Returns `undefined` if it already has. */
   readonly storing: (recordKey: Uint8Array) => Promise<void> | undefined;
-  /** Resolves when everything that was queued before is on the disk, synced or not. Rejects with EngineError. */
+  /** Resolves when all previously queued writes have been written, though not necessarily fsynced. Rejects with EngineError. */
   readonly written: () => Promise<void>;
   /** Returns a greater number each time, even after a restart. */
   readonly nextName: () => number;
-  /** Called with whether `changed` has to be called. At first nobody follows. */
+  /** Called when the log starts or stops. `changed` must be called while it runs. The log is initially stopped. */
   readonly onKept: (isKept: boolean) => void;
 }
 
@@ -72,19 +70,16 @@ export interface ChangeFeedOptions {
   readonly keepMs: number;
 }
 
-/** What a follower asks for. */
 export interface ChangesQuery {
   readonly keys: WatchedKeys;
   readonly share: FollowedShare;
-  /** The name of the log, and the position in it. */
   readonly log: number;
   readonly position: number;
 }
 
-/** A place in this node's log. */
 export type LogPlaceHere = Pick<LogPlace, 'log' | 'position'>;
 
-/** What has changed, and up to where the log was read. */
+/** A batch of changes, and the position up to which the log was read. */
 export interface FoundChanges {
   readonly position: number;
   /** The end of the log when the records were read. */
@@ -92,17 +87,14 @@ export interface FoundChanges {
   readonly entries: readonly RangeEntry[];
 }
 
-/**
- * The approximate size of the records that are sent at once. A single larger record is sent alone. A client that stops reading
- * holds some of these pieces.
- */
+/** The approximate size of a batch. A larger record is sent alone. A client that stops reading keeps a few batches in memory. */
 export const pieceBytes: number = 32 * 1024;
 const keysPerPiece = 1_000;
-/** The number of changes that are checked before the rest of the process gets a turn. */
+/** The number of changes to check before yielding to the event loop. */
 const changesPerTick = 5_000;
 const entryBytes = 64;
 const lookMs = 1_000;
-/** Partition and key of the mark where a watch begins. No record has them. */
+/** The partition and key of the log entry that marks the start of a watch. No record has them. */
 const noPartition = partitionId(0);
 const noKey = new Uint8Array(0);
 const noRecord = new Uint8Array(0);
@@ -113,11 +105,11 @@ export class ChangeFeed implements BackgroundService {
   readonly #waits = new ChangeWaits(nameOf);
   readonly #compared = new Map<OwnerClass, ComparedReplicas>();
   #log: ChangeLog | undefined;
-  /** All changes up to here are on the disk. `undefined`: changes that are older than the log may still be on their way. */
+  /** All changes up to this position are on the disk. Undefined while changes from before the log started may still be queued. */
   #writtenTo: number | undefined;
   #askedAtMs = 0;
   #timer: Timer | undefined;
-  /** Wakes readers that wait, without a change. */
+  /** Callbacks that wake waiting readers without a change. */
   readonly #sleepers = new Set<() => void>();
   #isStopped = false;
 
@@ -126,12 +118,11 @@ export class ChangeFeed implements BackgroundService {
     this.#options = options;
   }
 
-  /** The memory that the log takes now. */
   get logBytes(): number {
     return this.#log?.bytes ?? 0;
   }
 
-  /** Returns the log, which is kept from now on. `undefined`: the node is stopping. */
+  /** Starts the log if necessary and returns it. Returns `undefined` if the node is stopping. */
   begin(): ChangeLog | undefined {
     const { env, nextName, onKept } = this.#deps;
     if (this.#isStopped) return undefined;
@@ -147,21 +138,20 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Marks in the log where a watch begins. Comparisons that began earlier say nothing about this place, so a later one has to
-   * settle it.
+   * Appends a marker for the start of a watch. Earlier anti-entropy exchanges don't cover the marker, so the watch needs a new one
+   * to sync.
    */
   mark(): LogPlaceHere | undefined {
     const log = this.begin();
     return log && { log: log.name, position: log.append(noPartition, noKey) };
   }
 
-  /** The log, if it is that of the question and reaches back to its position. */
+  /** Returns the log if it has the requested name and still covers the position. */
   logOf({ log: name, position }: Pick<ChangesQuery, 'log' | 'position'>): ChangeLog | undefined {
     const log = this.logNamed(name);
     return log?.reachesBackTo(position) === true ? log : undefined;
   }
 
-  /** The log, if it has this name. */
   logNamed(name: number): ChangeLog | undefined {
     const log = this.#log;
     if (log?.name !== name) return undefined;
@@ -170,8 +160,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Must be called for every change of a record while the log is kept, before the change is queued for the disk and in one piece
-   * with that.
+   * While the log is running, must be called for every record change, just before the change is queued for the disk and in the same
+   * synchronous step.
    */
   changed({ partition, recordKey }: ChangedPlace): void {
     const log = this.#log;
@@ -180,8 +170,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * A comparison with another home has ended well. A reader that continues from here knows everything that the other home held
-   * when the comparison began.
+   * Records a successful anti-entropy exchange. A reader that reaches this position has seen everything that the peer held when it
+   * started.
    */
   comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
@@ -190,18 +180,17 @@ export class ChangeFeed implements BackgroundService {
     this.compared(ownerClass).add({ node, begunAtMicros, heldTo: undefined, endedAt: log.end, place });
   }
 
-  /** What another home is told when it begins a comparison: see `TreeHashes`. */
+  /** The position that is reported to a peer at the start of an anti-entropy exchange. See `TreeHashes`. */
   get writtenPlace(): LogPlaceHere | undefined {
     if (this.#log === undefined || this.#writtenTo === undefined) return undefined;
     return { log: this.#log.name, position: this.#writtenTo };
   }
 
-  /** Where a reader at this position could continue at other homes. */
+  /** Returns the positions at which a reader at this position could continue on other replicas. */
   others({ ownerClass, others }: FollowedShare, position: number): readonly LogPlace[] {
     return this.#compared.get(ownerClass)?.placesAt(others, position) ?? [];
   }
 
-  /** What comparisons have told about the other homes. */
   compared(ownerClass: OwnerClass): ComparedReplicas {
     let compared = this.#compared.get(ownerClass);
     if (compared === undefined) {
@@ -212,29 +201,28 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * The time until which a reader at this position knows everything that any home of its partitions held, in microseconds since
-   * 1970. 0: not known, as during a change of owners.
+   * Returns a time, in Unix microseconds, such that a reader at this position has seen everything that any replica of its
+   * partitions held then. Returns 0 if unknown, for example during a membership change.
    */
   knownUntil({ ownerClass, others }: FollowedShare, position: number): number {
     if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.env.clock.wallMicros() : 0;
     return this.#compared.get(ownerClass)?.knownUntil(others, position) ?? 0;
   }
 
-  /** The cluster map has changed. Readers that wait have to ask again, and comparisons may be about other owners. */
+  /** Handles a new cluster map. Waiting readers must retry, and earlier exchanges may no longer cover the right replicas. */
   layoutChanged(): void {
     this.#compared.clear();
     this.#wakeAll();
   }
 
-  /** Ends all waiting. */
   stop(): void {
     this.#isStopped = true;
     this.#drop();
   }
 
   /**
-   * What has changed behind the position. Waits for the first change until `untilMs`, on the monotonic clock. `undefined`: the log does not reach
-   * back there, or a record that has changed since is forgotten. Rejects with EngineError.
+   * Returns the changes after the position, waiting until `untilMs` (monotonic) for the first one. Resolves with `undefined` if the
+   * log no longer covers the position, or if a changed key's tombstone has been collected. Rejects with EngineError.
    */
   async read(query: ChangesQuery, untilMs: number): Promise<FoundChanges | undefined> {
     const { env, layout } = this.#deps;
@@ -243,7 +231,7 @@ export class ChangeFeed implements BackgroundService {
     for (;;) {
       const log = this.logOf({ ...query, position });
       if (log === undefined) return undefined;
-      // Rare path, safe: followers then ask for what comes after this piece, as they do after a full one.
+      // Fault injection point. This is safe because followers request the next batch, just as they do after a full one.
       const keysMax = env.rarePath('watch-piece-of-one') ? 1 : keysPerPiece;
       const found = findChanges(log, position, query, keysMax);
       if (found.places.size > 0) {
@@ -263,13 +251,12 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Waits until the changes are on the disk, because readers of this node see nothing else, and then reads the records.
-   * `undefined`: one is forgotten. Without its context, nobody could tell that its absence is newer than a value that the client
-   * has.
+   * Reads the changed records after they reach the disk, because local reads see only written data. Resolves with `undefined` if a
+   * tombstone has been collected: without its context, the client couldn't tell that the deletion is newer than its value.
    */
   async #told(log: ChangeLog, { places, position }: ChangesFound): Promise<FoundChanges | undefined> {
     const { shown, storing } = this.#deps;
-    /** Changes of one batch share a promise. */
+    /** Changes in the same write batch share a promise. */
     const stored = new Set<Promise<void>>();
     for (const place of places.values()) {
       const wait = storing(place.recordKey);
@@ -280,7 +267,7 @@ export class ChangeFeed implements BackgroundService {
     const entries: RangeEntry[] = [];
     let bytes = 0;
     for (const place of places.values()) {
-      // The other keys are sent next time, and some of these once more.
+      // The next batch has the remaining keys, and may repeat some of these.
       if (bytes >= pieceBytes) return { position: place.position - 1, end, entries };
       const record = shown(place.recordKey);
       if (record === 'forgotten') return undefined;
@@ -292,8 +279,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Waits for the next change of a watched key. None has changed up to the position, which is that before the change, or the end
-   * of the log if there was none in time.
+   * Waits for the next change to a watched key. Resolves with the position just before that change, or with the end of the log on
+   * timeout.
    */
   #nextChange(
     log: ChangeLog,
@@ -317,7 +304,7 @@ export class ChangeFeed implements BackgroundService {
       };
       const wake = (): void => {
         this.#waits.delete(wait);
-        // Read here, because a watched key may change before the reader gets its turn.
+        // Capture the position here, because a watched key may change before the reader resumes.
         end(false, log.end);
       };
       const timer = timers.after(Math.max(0, untilMs - clock.monotonicMs()), wake);
@@ -359,11 +346,11 @@ export class ChangeFeed implements BackgroundService {
 
 interface ChangesFound {
   readonly position: number;
-  /** By key, in the order of their first changes. */
+  /** Ordered by each key's first change. */
   readonly places: ReadonlyMap<string, ChangedPlace & { readonly position: number }>;
 }
 
-/** Reads a part of the log. Each key is returned once, however often it has changed. */
+/** Reads part of the log. Returns each key once, however often it changed. */
 function findChanges(
   log: ChangeLog,
   after: number,
@@ -376,7 +363,7 @@ function findChanges(
     if (through !== undefined || !share.has(partition) || !isWatched(keys, recordKey)) return;
     const name = nameOf(recordKey);
     if (places.has(name)) return;
-    // The next piece continues from here.
+    // The next batch continues from here.
     if (places.size === keysMax) through = position - 1;
     else places.set(name, { partition, recordKey: recordKey.slice(), position });
   });

@@ -1,7 +1,4 @@
-/**
- * Answers followers of this home's changes: other nodes, and this node on behalf of its own clients. One call covers all steps of
- * a watch.
- */
+/** Serves this replica's changes to watches on other nodes and on this one. A single peer call covers all steps of a watch. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -36,9 +33,8 @@ export interface FollowCallsDependencies {
   readonly shown: ShowRecord;
 }
 
-/** The longest wait for a change. */
 const waitMsMax = 10_000;
-/** A replica may respond this much later than the time that it is allowed to wait. */
+/** The time allowed for a response, on top of the wait for a change. */
 const responseMs = 5_000;
 
 const nothing = new Uint8Array(0);
@@ -92,7 +88,7 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
   const { step, homes: replicas, log, position, waitMs } = call;
   const keys = keysOf(call);
   const share = shares.of(keys, replicas);
-  if (share === undefined) throw new MalformedError('a record key of no bucket of this cluster');
+  if (share === undefined) throw new MalformedError('the record key belongs to an unknown bucket');
   if (step === FollowChanges_Step.STEP_BEGIN) {
     const begun = feed.mark();
     return begun === undefined ? lost : { ...response, ...begun, end: begun.position };
@@ -119,32 +115,30 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
       return kept === undefined ? lost : { ...response, ...page, log, end: kept.end };
     }
     default:
-      throw new MalformedError(`no step ${step} of following changes`);
+      throw new MalformedError(`unknown watch step ${step}`);
   }
 }
 
-/** Copied, because the bytes of a call are part of its frame, which is gone before the call has been answered. */
+/** Copies the keys, because they alias a frame that is released before the call completes. */
 function keysOf({ from, to }: FollowChanges): WatchedKeys {
   if (to.length === 0) return { kind: 'key', recordKey: from.slice() };
   const range: RecordRange = { from: from.slice(), to: to.slice() };
   return { kind: 'range', range };
 }
 
-/** Where a listing goes on. */
 interface ListPosition {
-  /** Continue with the first partition that has this number or a greater one. */
+  /** The listing resumes at the first partition with at least this number. */
   readonly partition: number;
-  /** The last record key of this partition that was sent. Empty: none. */
+  /** The last record key sent from this partition, or empty. */
   readonly after: Uint8Array;
 }
 
 interface RecordPage extends ListPosition {
   readonly entries: RangeEntry[];
-  /** This is the last page. */
   readonly done: boolean;
 }
 
-/** A page ends after this many partitions, so that the log is kept even if all of them are empty. */
+/** A page ends after this many partitions, so that the follower's requests keep the log alive even if all partitions are empty. */
 const partitionsPerPage = 256;
 
 /** Lists a page of the watched records on this node, when a watch begins and after a gap. Rejects with EngineError. */
@@ -168,7 +162,7 @@ async function listRecords(
     const isBegun = partition === from && after.length > 0;
     const range = isBegun ? rangeBehind(keys.range, after) : keys.range;
     for await (const recordKey of records.keysIn(partition, range)) {
-      // Read again, because the record may have changed since the walk through the partition began.
+      // Read the record again, because it may have changed since the iteration started.
       const record = shown(recordKey);
       if (typeof record === 'string') continue;
       entries.push({ key: recordKey, record });

@@ -9,7 +9,7 @@ import { FollowedShares } from './followed-share.ts';
 const replicas = [['n2', 'n3'], ['n1', 'n4'], ['n5']];
 const dependencies = scriptedReplicas(new FakeEnv(), { homes: replicas, response: () => undefined });
 
-test('a watch of a group follows one home', () => {
+test('a watch of a key group follows one replica', () => {
   const range = recordRangeOf('b', { ...allKeys, group: Buffer.from('g') });
   const keys = { kind: 'range', range } as const;
   const plan = new FollowedPlans(dependencies, keys).choose(() => true);
@@ -18,7 +18,7 @@ test('a watch of a group follows one home', () => {
   expect(share).toMatchObject({ partitions: [0], others: new Set(['n3']) });
 });
 
-test('a token from before a change of owners says nothing of homes that are not followed', () => {
+test('ignores the failover positions in a token from before a membership change', () => {
   const keys = { kind: 'key', recordKey: Buffer.from('b\0k') } as const;
   const plans = new FollowedPlans(dependencies, keys);
   const plan = plans.choose(() => true)?.sum ?? 0;

@@ -1,4 +1,4 @@
-/** Which home a watch follows for each partition, under one cluster map. */
+/** The replica that a watch follows for each partition, under one cluster map. */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
@@ -11,19 +11,17 @@ import { onlyPartitionOf } from './followed-share.ts';
 import type { WatchDependencies } from './watcher.ts';
 
 export interface FollowedPlan {
-  /** The homes, in order. */
   readonly list: readonly NodeId[];
-  /** For each watched partition, the index of its home in the list. */
+  /** For each watched partition, the index of its replica in `list`. */
   readonly places: Uint16Array;
   /** See `planSum`. */
   readonly sum: number;
-  /** The number of the map. */
+  /** The map version. */
   readonly version: number;
-  /** For each other home that shares followed partitions, the indexes of the homes at which these partitions are followed. */
+  /** For each other replica, the `list` indexes of the followed replicas that it shares partitions with. */
   readonly sharing: ReadonlyMap<NodeId, readonly number[]>;
 }
 
-/** Where a watch continues. */
 export interface MovedPlan {
   readonly plan: FollowedPlan;
   readonly point: ResumePoint;
@@ -31,7 +29,6 @@ export interface MovedPlan {
 
 type FollowedPlansDependencies = Pick<WatchDependencies, 'self' | 'layout'>;
 
-/** The plans of one watch. */
 export class FollowedPlans {
   readonly #deps: FollowedPlansDependencies;
   readonly #keys: WatchedKeys;
@@ -41,24 +38,22 @@ export class FollowedPlans {
     this.#keys = keys;
   }
 
-  /** The name of the bucket. */
   get bucket(): string {
     return bucketNameOf(this.#keys.kind === 'key' ? this.#keys.recordKey : this.#keys.range.from);
   }
 
-  /** Whether there is such a bucket now. */
   get hasBucket(): boolean {
     return this.#deps.layout.ownerClassOf(this.bucket) !== undefined;
   }
 
-  /** Chooses homes that can be followed, this node first. `undefined`: some partition has none. */
+  /** Chooses replicas to follow, preferring this node. Returns `undefined` if some partition has no usable replica. */
   choose(canFollow: (node: NodeId) => boolean): FollowedPlan | undefined {
     const { self } = this.#deps;
     const list = chooseReplicas(this.#partitions, this.#replicasOf, self, canFollow);
     return list && this.withList(list);
   }
 
-  /** The plan for a list of homes under the present map. `undefined`: some partition has no home in the list. */
+  /** Returns the plan for a list of replicas under the current map, or `undefined` if the list doesn't cover every partition. */
   withList(list: readonly NodeId[]): FollowedPlan | undefined {
     const { layout } = this.#deps;
     if (!this.hasBucket) return undefined;
@@ -82,13 +77,10 @@ export class FollowedPlans {
     return sharing;
   }
 
-  /**
-   * Continues after a point. Homes that cannot be followed any more are replaced by others. `undefined`: this is not possible
-   * without a gap.
-   */
+  /** Resumes from a point, replacing replicas that can no longer be followed. Returns `undefined` if a gap is unavoidable. */
   goOn(point: ResumePoint, canGoOn: (place: LogPlace) => boolean): MovedPlan | undefined {
     if (point.places.length === 0 || this.#wasDeletedAfter(point.map)) return undefined;
-    // Under another map, its places and what it says about other homes may concern other partitions.
+    // Under a different map, the point's positions may refer to different partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
     const watched = { partitions: this.#partitions, replicasOf: this.#replicasOf, self: this.#deps.self };
@@ -97,7 +89,7 @@ export class FollowedPlans {
     return plan && { plan, point: { ...known, ...moved, plan: plan.sum, map: plan.version } };
   }
 
-  /** The same plan under the present map. `undefined`: under this map, some partition would be followed at another home. */
+  /** Returns the same plan under the current map, or `undefined` if that map moves a partition to a different replica. */
   renewed(plan: FollowedPlan): FollowedPlan | undefined {
     if (plan.version === this.#deps.layout.version) return plan;
     if (this.#wasDeletedAfter(plan.version)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Which partitions a watch follows at this home. The watch names its homes in order, and each partition is followed at the first
- * of them that owns it.
+ * Computes the partitions that a watch follows on this node. Each partition is followed on the first of its replicas in the watch's
+ * list.
  */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
@@ -11,15 +11,13 @@ import { isOfGroup } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
-/** The parts of the cluster map that watches need. */
 export interface WatchedLayout {
-  /** The number of the map. */
   readonly version: number;
   readonly partitions: number;
   readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
-  /** `undefined`: there is no such bucket any more. */
+  /** Returns `undefined` if the bucket no longer exists. */
   readonly ownerClassOf: (bucket: string) => OwnerClass | undefined;
-  /** The number of the last map that deleted a bucket with this name, or 0 if none did. */
+  /** Returns the version of the last map that deleted a bucket with this name, or 0 if none did. */
   readonly deletedBy: (bucket: string) => number;
   readonly placementFor: (ownerClass: OwnerClass) => {
     homes(partition: PartitionId): readonly NodeId[];
@@ -41,7 +39,7 @@ export function watchedLayout(layout: ClusterLayout): WatchedLayout {
   };
 }
 
-/** A key, and the keys of a group, belong to one partition. `undefined`: the range covers all partitions. */
+/** Returns the partition of a single key or key group, or `undefined` if the range spans all partitions. */
 export function onlyPartitionOf(keys: WatchedKeys, layout: WatchedLayout): PartitionId | undefined {
   if (keys.kind === 'key') return layout.partitionOf(keys.recordKey);
   return isOfGroup(keys.range) ? layout.partitionOf(keys.range.from) : undefined;
@@ -52,14 +50,14 @@ export interface FollowedShare {
   /** Ascending. */
   readonly partitions: readonly PartitionId[];
   has(partition: PartitionId): boolean;
-  /** The other homes of these partitions. */
+  /** The other replicas of these partitions. */
   readonly others: ReadonlySet<NodeId>;
 }
 
-/** The most shares that are remembered. Watches of one bucket usually have the same one. */
+/** The size of the cache. Watches of the same bucket usually have the same share. */
 const keptMax = 1_000;
 
-/** The shares of one node. They are computed once for each cluster map. */
+/** Caches this node's shares for the current cluster map. */
 export class FollowedShares {
   readonly #self: NodeId;
   readonly #layout: WatchedLayout;
@@ -71,7 +69,7 @@ export class FollowedShares {
     this.#layout = layout;
   }
 
-  /** `undefined`: there is no such bucket. */
+  /** Returns `undefined` if the bucket doesn't exist. */
   of(keys: WatchedKeys, replicas: readonly string[]): FollowedShare | undefined {
     const { version, ownerClassOf } = this.#layout;
     const ownerClass = ownerClassOf(bucketNameOf(keys.kind === 'key' ? keys.recordKey : keys.range.from));
@@ -90,7 +88,7 @@ export class FollowedShares {
     return share;
   }
 
-  /** `among`: the partitions that are watched. */
+  /** `among` lists the watched partitions. */
   #shareOf(ownerClass: OwnerClass, list: readonly string[], among: readonly PartitionId[]): FollowedShare {
     const placement = this.#layout.placementFor(ownerClass);
     const others = new Set<NodeId>();

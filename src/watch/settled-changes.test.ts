@@ -21,7 +21,7 @@ const layout = {
 const share = { ownerClass: stableOwnerClass(0), partitions, has: () => true, others: new Set([other]) };
 const keys = { kind: 'range', range: { from: Uint8Array.of(0), to: Uint8Array.of(0xff) } } as const;
 
-test('a key that cannot be repaired delays a watch, and then leaves out its own partition', async () => {
+test('an unrepairable key delays a watch, and then only its partition is skipped', async () => {
   const env = new FakeEnv();
   const nothing = async (): Promise<void> => undefined;
   const feed = new ChangeFeed(
@@ -62,13 +62,13 @@ test('a key that cannot be repaired delays a watch, and then leaves out its own 
   await settling;
   expect(isDone).toBe(true);
   expect(leftOut).toEqual([{ peer: other, partitions: [1] }]);
-  // Nobody knows all that the other home held.
+  // The exchange did not cover all of the peer's data.
   expect(feed.knownUntil(share, position)).toBe(0);
   expect(feed.others(share, position)).toEqual([]);
   feed.stop();
 });
 
-test('a watch whose bucket gets other homes meanwhile has to ask again', async () => {
+test('a watch has to retry its sync if the replicas of its bucket change', async () => {
   const env = new FakeEnv();
   const nothing = async (): Promise<void> => undefined;
   let version = 1;

@@ -1,11 +1,11 @@
 /**
- * Makes sure that other homes hold what this home holds, before a watching client reads or is told what exists. When a watch
- * begins, a write may have reached this home alone. A read at QUORUM might not show it, and this home would report no later
- * change of it. So this node is compared with enough other homes that every read at QUORUM meets one that holds all of it.
- * Afterwards this home also holds everything that was acknowledged before.
+ * Syncs this replica with its peers before a watching client reads or receives the existing keys. When a watch starts, a write may
+ * have reached only this replica. A QUORUM read could miss it, and the watch would never report it. So this node runs anti-entropy
+ * with enough peers that every QUORUM read includes one with all of its data. Afterward, this replica also has every previously
+ * acknowledged write.
  *
- * A key that cannot be repaired delays a watch only for a while. Then its partition is left out, and the node logs that the watch
- * may miss earlier writes there.
+ * An unrepairable key delays a watch only briefly. Its partition is then skipped, and the node logs that the watch may miss earlier
+ * writes there.
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
@@ -24,12 +24,9 @@ export interface SettledChangesDependencies {
   readonly feed: ChangeFeed;
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
-  /** Brings everything that was queued before to the disk. Rejects with EngineError. */
+  /** Flushes all queued writes to the disk. Rejects with EngineError. */
   readonly flush: () => Promise<void>;
-  /**
-   * Makes this node and another home equal, in all partitions that they share or for some keys.
-   * Rejects with EngineError.
-   */
+  /** Runs anti-entropy with a peer, for the given keys or for all shared partitions. Rejects with EngineError. */
   readonly compare: (
     node: NodeId,
     ownerClass: OwnerClass,
@@ -38,7 +35,7 @@ export interface SettledChangesDependencies {
   readonly log: Pick<Logger, 'warn'>;
 }
 
-/** A comparison that ended well. */
+/** A successful anti-entropy exchange. */
 export interface EqualReplicas {
   readonly kind: 'equal';
   readonly mapNumber: number;
@@ -48,19 +45,18 @@ export interface EqualReplicas {
   readonly left?: ReadonlySet<PartitionId> | undefined;
 }
 
-/** The pause after homes could not be compared. */
 const retryMs = 250;
-/** By then a damaged record has usually been repaired, because all its homes are asked. */
+/** A corrupt record is usually repaired within this time, because the repair queries all of its replicas. */
 const repairMs = 10_000;
 
-/** This home does not know everything that the other one held. So no watch can continue there, and none can be complete. */
+/** The result of an incomplete exchange. Watches can neither fail over to the peer nor claim to have seen all of its data. */
 const nothingTold = { begunAtMicros: undefined, place: undefined };
 
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
-  /** By owner class. Callers that arrive during a run wait for it, and then for another one if necessary. */
+  /** The current run for each owner class. Callers that arrive during a run wait for it, and then start another if necessary. */
   readonly #runs = new Map<number, Promise<void>>();
-  /** For each owner class and node, since when there are keys that cannot be repaired. */
+  /** When unrepairable keys were first seen, by owner class and node. */
   readonly #leftSinceMs = new Map<string, number>();
 
   constructor(dependencies: SettledChangesDependencies) {
@@ -68,8 +64,8 @@ export class SettledChanges {
   }
 
   /**
-   * Returns whether enough other homes hold it. Tries until `untilMs` on the monotonic clock. Gives up earlier if the log is gone, or
-   * if the cluster map changes, because the bucket may then have other homes. Rejects with EngineError.
+   * Returns true once enough peers hold this replica's data. Tries until `untilMs` (monotonic). Gives up early if the log is gone,
+   * or if the cluster map changes, because the bucket may then have different replicas. Rejects with EngineError.
    */
   async settle(query: ChangesQuery, untilMs: number): Promise<boolean> {
     const { env, feed, layout } = this.#deps;
@@ -77,7 +73,7 @@ export class SettledChanges {
     const { version } = layout;
     const { keys, share, position } = query;
     for (;;) {
-      // The log does not have to reach back to the position, because the watch may have read on.
+      // The log doesn't have to cover the position, because the watch may have read past it.
       if (feed.logNamed(query.log) === undefined || layout.version !== version) return false;
       if (keys.kind === 'key') {
         if (await this.#settleKey(keys.recordKey, share)) return true;
@@ -102,7 +98,7 @@ export class SettledChanges {
     });
   }
 
-  /** A single key does not need a comparison of all others. */
+  /** Syncs a single key, which avoids a full exchange. */
   async #settleKey(
     recordKey: Uint8Array,
     { ownerClass, others, partitions }: FollowedShare,
@@ -126,7 +122,7 @@ export class SettledChanges {
     let run = this.#runs.get(ownerClass);
     if (run === undefined) {
       run = this.#compareAll(share).finally(() => this.#runs.delete(ownerClass));
-      // A caller that waits learns of the error. Perhaps nobody waits any more.
+      // Waiting callers receive the error, but all of them may have timed out.
       run.catch(() => undefined);
       this.#runs.set(ownerClass, run);
     }
@@ -146,9 +142,9 @@ export class SettledChanges {
       if (!isUp(node)) continue;
       const begunAtMicros = env.clock.wallMicros();
       const equal = await this.#compare(node, ownerClass, undefined);
-      // Trees include changes on their way to the disk, but clients see only what is on the disk.
+      // Merkle trees include queued writes, but clients see only what is on the disk.
       if (equal !== undefined) await flush();
-      // Under another map the node may own other partitions, and another log has other positions.
+      // A new map may assign different partitions, and a new log has different positions.
       if (layout.version !== version || feed.begin() !== log) return;
       if (equal === undefined || !this.#isEnough(ownerClass, node, equal)) continue;
       const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : nothingTold;
@@ -179,7 +175,7 @@ export class SettledChanges {
     if (nowMs - sinceMs < repairMs) return false;
     this.#deps.log.warn(
       { peer: node, partitions: [...left] },
-      'some keys of these partitions cannot be repaired: a watch that begins now may miss what was written there before',
+      'some keys in these partitions cannot be repaired: a watch that starts now may miss earlier writes to these partitions',
     );
     return true;
   }

@@ -1,9 +1,9 @@
 /**
- * A watch as long as it follows the same homes. It reads the log of each home, and tells the client what has changed.
+ * One phase of a watch, during which it follows a fixed set of replicas and sends the changes in their logs to the client.
  *
- * A home is settled first (settled-changes.ts). Only after that has the client been told everything that exists, or can read it.
- * Changes are sent from the beginning, unless the client first wants everything that exists. In that case the home lists its
- * records, and the changes follow.
+ * Each replica first syncs with its peers (settled-changes.ts). Only then has the client received all existing data, or can read
+ * it. Changes are sent from the start, unless the client requested the existing keys. In that case the replica lists its records
+ * first.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -19,23 +19,22 @@ export interface WatchRoundDependencies extends WatchDependencies {
   readonly plans: FollowedPlans;
 }
 
-/** How a round begins. */
 export interface RoundStart {
   readonly plan: FollowedPlan;
-  /** Where the watch continues. `undefined`: at the end of the logs. */
+  /** The point to resume from, or `undefined` to start at the end of the logs. */
   readonly point: ResumePoint | undefined;
   readonly isGap: boolean;
 }
 
-/** Why a round has ended, if a home was the reason. */
+/** The reason that a `WatchRound` ended, if a replica caused it. */
 export interface RoundEnd {
-  /** The node runs a release that cannot be followed. */
+  /** A node whose release doesn't support watches. */
   readonly unable?: NodeId;
-  /** The log does not reach back to this place, or is gone. */
+  /** A position that the log no longer covers. */
   readonly lost?: LogPlace;
 }
 
-/** A home, and the position in its log up to which the client knows it. */
+/** A replica, and the position in its log that the client has reached. */
 interface FollowedReplica extends FollowedPlace {
   log: number;
   position: number;
@@ -46,22 +45,19 @@ interface FollowedReplica extends FollowedPlace {
   isSettled: boolean;
 }
 
-/** After this much silence the client gets an empty message. */
+/** The client gets a heartbeat after this much silence. */
 const silentMsMax = 10_000;
 const lookMs = 1_000;
-/** Other homes keep their logs as long as they are asked to. This is how often they are asked. */
+/** How often to ask the other replicas to keep their logs, which they drop when idle. */
 const keepEveryMs = 60_000;
-/** A home answers at least this often, so that a dead one is noticed, and so that the client learns of comparisons. */
+/** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
 const waitMs = 5_000;
-/** How long a home waits after its first answer. */
+/** The long-poll time after a replica's first response. */
 const waitMsFirst = 250;
-/** A home that cannot be reached for this long is replaced. */
+/** A replica that is unreachable for this long is replaced. */
 const unreachableMsMax = 1_000;
 const retryMs = 50;
-/**
- * While a home is being listed, its changes are sent when there are this many. The smallest log holds 1,000 changes of the
- * longest keys.
- */
+/** A listing pauses to send changes once this many are pending. The smallest log holds 1,000 changes with maximum-length keys. */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
 
@@ -77,9 +73,9 @@ export class WatchRound {
   #ahead: readonly LogPlace[];
   #isOver = false;
   #hasBegun = false;
-  /** The client has been told that all homes are settled. */
+  /** True once the client has been notified that all replicas are synced. */
   #isSynced: boolean;
-  /** Messages are sent one at a time. Homes with more to send wait for their turn. */
+  /** Sends one message at a time. */
   readonly #sending = new Semaphore(1);
   #telling: Promise<void> = Promise.resolve();
   #waiting = 0;
@@ -109,17 +105,17 @@ export class WatchRound {
     });
   }
 
-  /** Whether the client has been told where the watch begins. */
+  /** True once the client has received its starting position. */
   get hasBegun(): boolean {
     return this.#hasBegun;
   }
 
-  /** Resolves when the client has the last message, after which the watch can continue. Rejects if it cannot be sent. */
+  /** Resolves when the last message has been delivered, so the watch can continue. Rejects if it can't be sent. */
   get told(): Promise<void> {
     return this.#telling;
   }
 
-  /** Where the watch continues after everything that the client was told. */
+  /** The resume point after everything that has been sent to the client. */
   get point(): ResumePoint {
     this.#others = laterPlaces(this.#others, placesOfOthers(this.#replicas, this.#plan.sharing));
     this.#ahead = stillAhead(this.#ahead, this.#others);
@@ -133,14 +129,14 @@ export class WatchRound {
     };
   }
 
-  /** Resolves when a home has to be replaced. Rejects when nothing more can be sent to the client. */
+  /** Resolves when a replica has to be replaced. Rejects when nothing more can be sent to the client. */
   async run(): Promise<RoundEnd> {
     const { point, isGap } = this.#start;
     if (point === undefined) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
     if (this.#isOver) return await this.#over.promise;
     await this.#tell(() => this.#message({ isGap }));
     this.#hasBegun = true;
-    // The client may have left with this message.
+    // The client may have disconnected after this message.
     if (this.#isOver) return await this.#over.promise;
     this.#signs = this.#deps.env.timers.every(lookMs, () => this.#look());
     this.#look();
@@ -171,12 +167,12 @@ export class WatchRound {
       const settled = this.#settle(replica, false).then(() => this.#settled(replica));
       settled.catch((error: unknown) => this.#over.reject(error));
     }
-    // The first answers come soon, so that the client gets a token that says at which other homes the watch could continue.
+    // Start with short polls, so that the client soon gets a token that includes failover positions.
     let withinMs = 0;
     while (await this.#readOn(replica, withinMs)) withinMs = Math.min(waitMs, 2 * withinMs + waitMsFirst);
   }
 
-  /** Sends what has changed next. False: the round has ended. */
+  /** Sends the next batch of changes. Returns false once this `WatchRound` has ended. */
   async #readOn(replica: FollowedReplica, withinMs: number): Promise<boolean> {
     const response = await this.#ask(replica, FollowChanges_Step.STEP_READ, { waitMs: withinMs });
     if (response === undefined) return false;
@@ -201,8 +197,8 @@ export class WatchRound {
   }
 
   /**
-   * Waits until other homes hold what this home holds. `isAlone`: nobody else sends the changes that happen meanwhile, so this
-   * method does.
+   * Waits until the replica has synced with its peers. If `isAlone` is true, no other task is sending changes, so this method sends
+   * them.
    */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const start = { ...replica };
@@ -238,7 +234,7 @@ export class WatchRound {
     });
   }
 
-  /** `undefined`: the round has ended. */
+  /** Calls a replica, with retries. Resolves with `undefined` once this `WatchRound` has ended. */
   async #ask(
     { node, log, position }: LogPlace,
     step: FollowChanges_Step,
@@ -262,7 +258,7 @@ export class WatchRound {
         const { value } = response;
         if (value.lost) this.end({ lost: { node, log, position } });
         else if (this.#isOver) return undefined;
-        // Under another map the homes share other partitions, about which this answer says nothing.
+        // Under a new map the replicas share different partitions, so the response's failover positions don't apply.
         else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
       } else if (response.kind === 'unable') this.end({ unable: node });
       else {
@@ -296,7 +292,7 @@ export class WatchRound {
     };
   }
 
-  /** `make` is called when it is the message's turn, so that the message contains the positions of that moment. */
+  /** Queues a message. `make` runs just before sending, so that the message has the latest positions. */
   #tell(make: () => WatchMessage): Promise<void> {
     this.#waiting++;
     const send = async (): Promise<void> => {
@@ -315,10 +311,10 @@ export class WatchRound {
     if (nowMs - this.#keptAtMs >= keepEveryMs) {
       this.#keptAtMs = nowMs;
       const others = [...this.#plan.sharing.keys()].filter((node) => !this.#plan.list.includes(node));
-      // A node that does not get this question is asked again later. Until then it cannot take over.
+      // A failed request is repeated at the next interval. Until then, the watch can't fail over to that node.
       for (const node of others) void ask(node, this.#query(FollowChanges_Step.STEP_BEGIN));
     }
-    // A client that has not yet taken earlier messages needs no empty one.
+    // A client that still has messages queued needs no heartbeat.
     if (nowMs - this.#toldAtMs < silentMsMax || this.#waiting > 0) return;
     this.#tell(() => this.#message({})).catch((error: unknown) => this.#over.reject(error));
   }

@@ -14,7 +14,7 @@ import type { WatchMessage } from './watcher.ts';
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const entry = (name: string) => ({ key: bytes(`b\0${name}`), record: bytes(name) });
 
-/** A client that watches a bucket. `take`: resolves when it has taken a message. */
+/** A client that watches a bucket. `take` resolves when the client has consumed a message. */
 function watching(
   script: ReplicasScript,
   isCurrentWanted: boolean,
@@ -40,7 +40,7 @@ function watching(
   return { env, told, run, leave };
 }
 
-/** Partition 1 is followed at n2 until that loses its log. */
+/** Partition 1 is followed on n2 until n2 loses its log. */
 function losingReplica() {
   let isLost = false;
   const script: ReplicasScript = {
@@ -58,7 +58,7 @@ function losingReplica() {
   return { script, lose };
 }
 
-test('a watch that moves to another home first has the client take the message that is under way', async () => {
+test('delivers the in-flight message before failing over to another replica', async () => {
   const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
   const { env, told, leave } = watching(script, false, async ({ entries }) => {
@@ -68,7 +68,7 @@ test('a watch that moves to another home first has the client take the message t
   lose();
   const laterMs = env.clock.monotonicMs() + 3_000;
   await passUntil(env, () => env.clock.monotonicMs() > laterMs);
-  // The first message of the next round has a token behind the change.
+  // The first message after the failover has a token that is past the change.
   expect(told.map(({ entries }) => entries.length)).toEqual([0, 1]);
   slow.resolve();
   await passUntil(env, () => told.some(({ isSynced }) => isSynced));
@@ -77,7 +77,7 @@ test('a watch that moves to another home first has the client take the message t
   await leave();
 });
 
-test('a watch that goes on finds a followed home without its log, and goes on at another one without a gap', async () => {
+test('a resumed watch fails over without a gap if a followed replica has lost its log', async () => {
   const { script, lose } = losingReplica();
   const before = watching(script, false);
   await passUntil(before.env, () =>
@@ -91,14 +91,14 @@ test('a watch that goes on finds a followed home without its log, and goes on at
   await leave();
 });
 
-test('a watch whose client leaves with the first message leaves nothing running', async () => {
+test('leaves nothing running if the client disconnects on the first message', async () => {
   const left = Promise.withResolvers<void>();
   const { env, run, leave } = watching(
     { homes: [['n1', 'n2']], response: () => undefined },
     false,
     async () => {
       void leave().then(left.resolve);
-      // The watch ends before the message counts as taken.
+      // The watch ends before the message counts as delivered.
       await new Promise(setImmediate);
     },
   );
@@ -107,7 +107,7 @@ test('a watch whose client leaves with the first message leaves nothing running'
   expect(env.timersPending).toBe(0);
 });
 
-test('a watch ends when the client cannot be told a message, also if a home was lost meanwhile', async () => {
+test('ends the watch if a message cannot be delivered, even if a replica was lost at the same time', async () => {
   const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
   const { env, told, run } = watching(script, false, async ({ entries }) => {
@@ -120,14 +120,14 @@ test('a watch ends when the client cannot be told a message, also if a home was 
   await expect(run).rejects.toThrow('no majority');
 });
 
-test('what exists is told to its end, although the log drops changes before that', async () => {
+test('keeps sending changes during a listing that outlasts the log', async () => {
   const pages = 10;
   let end = 0;
   const { env, told, leave } = watching(
     {
       homes: [['n1']],
       response: (_, { step, position, partition }) => {
-        // Between two questions there are 400 changes, and the log has room for 1,000.
+        // There are 400 changes between two requests, and the log has room for 1,000.
         end += 400;
         if (step === Step.STEP_BEGIN) return { position: end, end };
         if (step === Step.STEP_SETTLE) return { end };

@@ -1,7 +1,6 @@
 /**
- * One watch of a client. It follows one home of each partition and passes on what they report. When a home is lost, or no longer
- * owns the partition, the watch continues in the logs of others. If that is not possible, the client is told of a gap, and the
- * watch begins again. `watch-round.ts` follows the homes.
+ * Runs a client's watch, which follows one replica of each partition (`watch-round.ts`). If a replica fails or loses the partition,
+ * the watch fails over to other replicas' logs. If that is impossible, it reports a gap and restarts.
  */
 
 import { OperationError } from '../core/coordinator/failure.ts';
@@ -12,12 +11,11 @@ import { FollowedPlans } from './followed-plan.ts';
 import { WatchRound } from './watch-round.ts';
 import type { WatchDependencies, Watcher, WatchRequest } from './watcher.ts';
 
-/** The pause between two attempts to continue. */
 const pauseMs = 100;
 
 /**
- * Resolves when the client is gone. Rejects with OperationError if the bucket has been deleted, or if no home of some partition
- * is up.
+ * Resolves when the client disconnects. Rejects with OperationError if the bucket was deleted or some partition has no live
+ * replica.
  */
 export async function runWatch(
   dependencies: WatchDependencies,
@@ -29,7 +27,7 @@ export async function runWatch(
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
-  /** For each node, the place up to which its log is known to be lost. */
+  /** For each node, the position up to which its log is known to be lost. */
   const lost = new Map<NodeId, LogPlace>();
   const canFollow = (node: NodeId): boolean => dependencies.isUp(node) && !unable.has(node);
   const canGoOn = (place: LogPlace): boolean => {
@@ -40,7 +38,7 @@ export async function runWatch(
   let isGap = false;
   while (!signal.aborted) {
     if (!plans.hasBucket) throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket });
-    // A client that wanted everything that exists, and has not got all of it, has to start again.
+    // A client that requested the existing keys must start over if it has not received all of them.
     const isWhole = point?.isSynced === true || !request.isCurrentWanted;
     const moved = point && isWhole ? plans.goOn(point, canGoOn) : undefined;
     if (point !== undefined && moved === undefined) {
@@ -58,7 +56,7 @@ export async function runWatch(
     } finally {
       round.end({});
     }
-    // The next round begins after this message, and its first message tells the client so.
+    // Wait for the last message, because the next `WatchRound` starts after it and sends that position to the client.
     await Promise.race([round.told, gone]);
     if (round.hasBegun) {
       isGap = false;

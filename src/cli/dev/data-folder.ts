@@ -1,4 +1,4 @@
-/** The folder of a development cluster: where its data are, and what it was made with. */
+/** The data directory of a development cluster. */
 
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,15 +10,15 @@ import { isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
 
 const folderDefault = './.kindred/dev';
 
-/** What a folder was made with. Other nodes or another engine would not find the data in it. */
+/** The settings that the directory was created with. A different node count or engine would not find the data. */
 interface Made {
   readonly nodes: number;
   readonly engine: string;
-  /** Whether the cluster uses TLS. Undefined keeps the setting of the previous start. */
+  /** True if the cluster uses TLS. Undefined keeps the setting of the previous start. */
   readonly secure?: boolean | undefined;
 }
 
-/** The data folder cannot be used: the disk's business, not the command line's. */
+/** The data directory is unusable because of a storage problem, not a usage error. */
 export class FolderError extends Error {
   override readonly name = 'FolderError';
 }
@@ -32,7 +32,9 @@ export class DataFolder {
     this.#made = made;
   }
 
-  /** The folder of `--data`. Throws UsageError if it was made with other settings, and FolderError if it cannot be used. */
+  /**
+   * Opens the `--data` directory. Throws UsageError if it was created with different settings, and FolderError if it is unusable.
+   */
   static open(data: string | undefined, made: Made): DataFolder {
     const path = resolve(expandHome(data ?? folderDefault));
     try {
@@ -40,8 +42,8 @@ export class DataFolder {
         const found = JSON.parse(readFileSync(fileIn(path), 'utf8')) as Partial<Made>;
         if (found.nodes !== made.nodes || found.engine !== made.engine) {
           throw new UsageError(
-            `${path} holds a cluster of ${found.nodes} nodes with engine ${found.engine}, but --nodes is ${made.nodes} and --engine ${made.engine}: ` +
-              `use --nodes ${found.nodes} --engine ${found.engine} (the values at creation, even if the members changed later), or --data with another folder, or --ephemeral, or delete ${path}`,
+            `${path} holds a cluster of ${found.nodes} nodes with engine ${found.engine}, but --nodes is ${made.nodes} and --engine is ${made.engine}: ` +
+              `use --nodes ${found.nodes} --engine ${found.engine} (the values at creation, even if the members changed later), choose another directory with --data, use --ephemeral, or delete ${path}`,
           );
         }
         const updated = { ...found, ...made, secure: made.secure ?? found.secure };
@@ -60,8 +62,8 @@ export class DataFolder {
   }
 
   /**
-   * A folder that is removed with this process. Its name holds the process id, so that what a killed process left behind can be
-   * recognised.
+   * Creates a directory that is removed on exit. Its name includes the process ID, so that a later run can clean up after a killed
+   * process.
    */
   static openEphemeral(made: Made): DataFolder {
     const base = tmpdir();
@@ -69,7 +71,7 @@ export class DataFolder {
       for (const name of readdirSync(base)) {
         const pid = /^kindred-dev-(\d+)-[A-Za-z0-9]{6}$/.exec(name)?.[1];
         if (pid === undefined || isAlive(Number(pid))) continue;
-        // A folder of another user is left for that user to remove.
+        // Skip directories that belong to other users.
         try {
           rmSync(join(base, name), { recursive: true, force: true });
         } catch (error) {
@@ -86,16 +88,16 @@ export class DataFolder {
     return this.#made.secure === true;
   }
 
-  /** The ids of all nodes that have a directory here, including former members. */
+  /** The IDs of all nodes that have a directory here, including former members. */
   get nodeIds(): readonly string[] {
     return readdirSync(this.path).filter(isDevNode);
   }
 
-  /** Creates the directory of a new node, and returns its id. Ids are never reused, because the cluster rejects removed nodes. */
+  /** Creates a new node's directory and returns its ID. IDs are never reused, because the cluster rejects removed nodes. */
   createNode(taken: readonly string[]): string {
     const id = `n${Math.max(this.#made.nodes, ...[...taken.filter(isDevNode), ...this.nodeIds].map(numberOf)) + 1}`;
     if (!isDevNode(id))
-      throw new UsageError(`this cluster has used all ${NODES_MAX} node ids that have ports`);
+      throw new UsageError(`this cluster has used all ${NODES_MAX} available node IDs`);
     makeDirectory(join(this.path, id));
     return id;
   }
@@ -110,18 +112,18 @@ function fileIn(folder: string): string {
 }
 
 function folderError(folder: string, error: NodeJS.ErrnoException): Error {
-  const instead = 'give another with --data DIRECTORY, or --ephemeral';
+  const instead = 'use --data DIRECTORY or --ephemeral';
   if (error.code === 'EEXIST' || error.code === 'ENOTDIR')
-    return new UsageError(`${folder} is not a directory, or lies in a file: ${instead}`, { cause: error });
+    return new UsageError(`${folder} or one of its parents is not a directory: ${instead}`, { cause: error });
   if (error instanceof SyntaxError)
-    return new FolderError(`${fileIn(folder)} is damaged: delete ${folder}, or ${instead}`, {
+    return new FolderError(`${fileIn(folder)} is corrupt: delete ${folder}, or ${instead}`, {
       cause: error,
     });
   const what =
     error.code === 'ENOSPC'
-      ? 'the disk is full: make room'
+      ? 'the disk is full: free up space'
       : error.code === 'EROFS' || error.code === 'EACCES' || error.code === 'EPERM'
-        ? 'this user may not write there (owner, mode, read-only mount)'
+        ? "this user can't write to it: check its owner, its mode and whether it is mounted read-only"
         : error.message;
   return new FolderError(`${folder} cannot be used for data: ${what}, or ${instead}`, { cause: error });
 }
@@ -131,7 +133,7 @@ function isAlive(pid: number): boolean {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    // EPERM: it lives, and belongs to somebody else.
+    // EPERM means that the process exists but belongs to another user.
     return (error as NodeJS.ErrnoException).code === 'EPERM';
   }
 }

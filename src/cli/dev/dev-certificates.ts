@@ -1,4 +1,4 @@
-/** The certificates of `kindred dev --secure`. They lie in the folder of the cluster, and are made anew at each start. */
+/** The certificates of `kindred dev --secure`. They are stored in the cluster's directory and reissued at each start. */
 
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,9 +6,8 @@ import { stringify } from 'yaml';
 import { authorityName, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
 import { shellWord } from '../output/suggested-command.ts';
 
-/** `cluster.id` of every development cluster. */
 export const devClusterId = 'dev';
-/** The client whose certificate the printed commands show. */
+/** The name in the client certificate that the example commands use. */
 export const clientName = 'you';
 const authorityDays = 3650;
 const days = 365;
@@ -20,7 +19,7 @@ export class DevCertificates {
     this.#folder = folder;
   }
 
-  /** Makes certificates for the authority and for a client. */
+  /** Creates the certificate authority if necessary, and issues the client certificate. */
   static async make(dataFolder: string): Promise<DevCertificates> {
     const folder = join(dataFolder, 'certs');
     if (!existsSync(pairPaths(folder, authorityName).certificate)) {
@@ -30,12 +29,11 @@ export class DevCertificates {
     return new DevCertificates(folder);
   }
 
-  /** Makes the certificate of a node. */
   async issue(id: string): Promise<void> {
     await issueInto(this.#folder, { kind: 'node', name: id }, [], { days, force: true });
   }
 
-  /** What the node is started with, as `--set` takes it. */
+  /** Returns a node's TLS settings in the format of `--set`. */
   settingsOf(id: string): readonly string[] {
     const { certificate, key } = pairPaths(this.#folder, id);
     return [
@@ -52,7 +50,7 @@ export class DevCertificates {
     return { KINDRED_CA: this.#authority, KINDRED_CERT: certificate, KINDRED_KEY: key };
   }
 
-  /** Writes a file with which commands find the cluster, and returns the line that makes them read it. */
+  /** Writes a clusters file for the CLI, and returns the shell command that selects it. */
   exportLine(endpoints: readonly string[]): string {
     const { certificate: cert, key } = pairPaths('.', clientName);
     const { certificate: ca } = pairPaths('.', authorityName);
@@ -64,7 +62,6 @@ export class DevCertificates {
     return `export KINDRED_CLUSTERS=${shellWord(path)}`;
   }
 
-  /** The flags of grpcurl. */
   get grpcurlFlags(): string {
     const { certificate, key } = pairPaths(this.#folder, clientName);
     return `-cacert ${shellWord(this.#authority)} -cert ${shellWord(certificate)} -key ${shellWord(key)}`;

@@ -1,6 +1,6 @@
 /**
- * The processes of a development cluster. Each node is a child of its own, so that `kill -9` is a real one. Children
- * never outlive this process: the IPC channel closes with it, however it ends, and they stop.
+ * Runs the nodes of a development cluster as separate processes, so that `kill -9` is a real crash. They never outlive this
+ * process: however it exits, the IPC channel closes and they stop.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -9,21 +9,19 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
 
-/** One node, as it is to be run. */
 export interface DevNode extends NodePorts {
   /** Arguments after `main.ts`. */
   readonly arguments: readonly string[];
 }
 
-/** What the cluster tells of itself. */
 export interface DevEvents {
   /** A line of a node's standard output or standard error. */
   onLine(id: string, line: string): void;
-  /** A node ended, and nobody had asked it to. No exit code: a signal ended it, or it could not be started. */
+  /** A node exited unexpectedly. `exitCode` is undefined if a signal killed the node or it failed to start. */
   onDeath(id: string, how: string, exitCode: number | undefined): void;
 }
 
-/** `starting`: the process runs; `ready`: it serves; `stopped`: asked to end, or ended. */
+/** A node is `starting` until its process is ready to serve requests. */
 export type DevState = 'starting' | 'ready' | 'stopped';
 
 interface Running {
@@ -36,7 +34,7 @@ interface Running {
 const READY_POLL_MS = 50;
 const PROBE_MS_MAX = 1000;
 
-/** Starts, watches and stops the nodes. Nothing is restarted by itself. */
+/** Starts, monitors and stops the nodes. It never restarts a node automatically. */
 export class DevCluster {
   private readonly nodes: Map<string, DevNode>;
   private readonly running = new Map<string, Running>();
@@ -51,7 +49,7 @@ export class DevCluster {
       readonly nodes: readonly DevNode[];
       readonly mainPath: string;
       readonly host: string;
-      /** What the nodes see of the environment. Default: `childEnvironment`. */
+      /** Builds the nodes' environment. Defaults to `childEnvironment`. */
       readonly environment?: typeof childEnvironment;
     },
   ) {
@@ -66,12 +64,12 @@ export class DevCluster {
     return [...this.nodes.keys()];
   }
 
-  /** One more node, which does not run yet. */
+  /** Registers a node without starting it. */
   add(node: DevNode): void {
     this.nodes.set(node.id, node);
   }
 
-  /** Forgets a node that does not run. */
+  /** Unregisters a stopped node. */
   remove(id: string): void {
     this.nodes.delete(id);
   }
@@ -82,23 +80,21 @@ export class DevCluster {
     return found.ready ? 'ready' : 'starting';
   }
 
-  /** Process id of a running node. */
   processId(id: string): number | undefined {
     return this.running.get(id)?.process.pid;
   }
 
-  /** Sends a message to the process of a node. A node that does not run has no use for it. */
+  /** Sends an IPC message to a node. The message is dropped if the node isn't running. */
   tell(id: string, message: object): void {
     const run = this.running.get(id);
     if (run?.process.connected === true) run.process.send(message, () => {});
   }
 
-  /** Starts the process of a node that is not running. */
   start(id: string): void {
     const node = this.node(id);
-    if (this.running.has(id)) throw new Error(`${id} is running already`);
+    if (this.running.has(id)) throw new Error(`${id} is already running`);
     const child = spawn(process.execPath, [...process.execArgv, this.mainPath, ...node.arguments], {
-      // A process group of its own: Ctrl-C in the terminal reaches only us, and we stop the nodes in order.
+      // With a separate process group, Ctrl-C reaches only this process, which then stops the nodes gracefully.
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
       env: this.environment(process.env),
@@ -107,9 +103,9 @@ export class DevCluster {
     const run: Running = { process: child, ended: ended.promise, asked: false, ready: false };
     this.running.set(id, run);
     for (const stream of [child.stdout, child.stderr]) {
-      // Missing when the process could not be started.
+      // The streams are missing if the process failed to start.
       if (!stream) continue;
-      // A pipe that breaks costs log lines; whether the node still runs is told by `close`.
+      // A broken pipe only loses log lines. The `close` event reports whether the node has exited.
       stream.on('error', () => {});
       createInterface({ input: stream }).on('line', (line) => this.events.onLine(id, line));
     }
@@ -120,17 +116,17 @@ export class DevCluster {
       if (!run.asked) this.events.onDeath(id, how, exitCode);
     };
     child.on('error', (error) => {
-      // Also emitted when a signal or a message cannot be sent. The process runs then.
+      // This event also fires when a signal or a message can't be sent to a running process.
       if (child.pid === undefined) end(`could not be started: ${error.message}`);
     });
-    // `close`, not `exit`: then its last words have been read.
+    // Wait for `close` instead of `exit`, so that all of the node's output has been read.
     child.once('close', (code, signal) => {
       if (signal === null) end(`exit code ${code}`, code ?? undefined);
       else end(`signal ${signal}`);
     });
   }
 
-  /** Resolves to true when the node serves; to false when it ended, or `giveUp` was aborted, before that. */
+  /** Resolves with true once the node is ready, or with false if it exits or `giveUp` is aborted first. */
   async waitUntilReady(id: string, giveUp: AbortSignal): Promise<boolean> {
     const { http } = this.node(id);
     for (;;) {
@@ -144,7 +140,7 @@ export class DevCluster {
     }
   }
 
-  /** Asks a node to stop, and kills it when that takes longer than `withinMs`. Returns how it ended. */
+  /** Stops a node gracefully, and kills it if that takes longer than `withinMs`. Returns how it exited. */
   async stop(id: string, withinMs: number): Promise<string> {
     const run = this.running.get(id);
     if (run === undefined) return 'was not running';
@@ -158,7 +154,7 @@ export class DevCluster {
     }
   }
 
-  /** `kill -9`: the node gets no chance to finish anything. Returns how it ended. */
+  /** Kills a node with SIGKILL. Returns how it exited. */
   async kill(id: string): Promise<string> {
     const run = this.running.get(id);
     if (run === undefined) return 'was not running';
@@ -167,13 +163,13 @@ export class DevCluster {
     return run.ended;
   }
 
-  /** Stops all nodes at once. Returns how each of them ended. */
+  /** Stops all nodes in parallel. Returns how each one exited. */
   async stopAll(withinMs: number): Promise<readonly { readonly id: string; readonly how: string }[]> {
     const ids = [...this.running.keys()];
     return await Promise.all(ids.map(async (id) => ({ id, how: await this.stop(id, withinMs) })));
   }
 
-  /** Kills whatever still runs, without waiting: for the last moment of this process. */
+  /** Kills all running nodes without waiting, for use in an exit handler. */
   killAllNow(): void {
     for (const run of this.running.values()) {
       run.asked = true;
@@ -183,12 +179,12 @@ export class DevCluster {
 
   private node(id: string): DevNode {
     const node = this.nodes.get(id);
-    if (node === undefined) throw new Error(`there is no node ${id}; there are ${this.ids.join(', ')}`);
+    if (node === undefined) throw new Error(`unknown node ${id}; the nodes are ${this.ids.join(', ')}`);
     return node;
   }
 }
 
-/** Settings of the user's own nodes are not for these. */
+/** Drops the `KINDRED_` variables that are meant for the user's own nodes. Log, timeout and limit settings are kept. */
 export function childEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
 ): Record<string, string | undefined> {
@@ -199,8 +195,8 @@ export function childEnvironment(
 }
 
 /**
- * Whether a server accepts connections on the port. If none does and the port is in the kernel's ephemeral range, a socket can
- * connect to itself. Closing that socket normally would block the port for a minute, so the probe resets it.
+ * Returns true if a server accepts connections on the port. If none does and the port is in the kernel's ephemeral range, a socket
+ * can connect to itself. Closing that socket normally would block the port for a minute, so the probe resets it.
  */
 function isListening(host: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {
@@ -224,7 +220,7 @@ async function isReady(host: string, port: number): Promise<boolean> {
     await response.text();
     return response.ok;
   } catch {
-    // Not listening yet: that is what is being waited for.
+    // The node isn't serving yet.
     return false;
   }
 }

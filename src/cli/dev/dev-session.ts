@@ -42,7 +42,7 @@ export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificate
   return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
 }
 
-/** The exit code of `dev` after its nodes exited unexpectedly. A node that was stopped from outside exits with 0. */
+/** Returns the exit code of `dev` after its nodes exit unexpectedly. A node that was stopped externally exits with 0. */
 function codeOfUnasked(exitCode: number | undefined): number {
   return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
 }
@@ -51,7 +51,7 @@ function openOutput(stream: NodeJS.WriteStream & { readonly fd: number }): LogOu
   const output = openServingOutput(stream, {
     timers: systemEnv().timers,
     onRecovered: (linesLost) =>
-      output.write(`${linesLost} lines are missing here: they could not be written\n`),
+      output.write(`${linesLost} log lines were dropped because they could not be written\n`),
   });
   return output;
 }
@@ -67,13 +67,11 @@ interface SessionParts {
   readonly config: Config;
 }
 
-/** One run of the cluster, from the first process to the last. */
 class DevSession {
   private readonly flags: DevFlags;
   private readonly terminal: Terminal;
-  /** The log of all nodes. */
   private readonly log: LogOutput;
-  /** What the session itself says. With --json the log holds lines of nodes only. */
+  /** The session's own messages. With --json they go to standard error, so that the log has only the nodes' lines. */
   private readonly notes: LogOutput;
   private readonly plan: StartPlan;
   private readonly config: Config;
@@ -134,10 +132,10 @@ class DevSession {
       this.stop(SERVER_EXIT.ok);
     });
     surviveBrokenConnections({
-      onBrokenConnection: ({ message }) => this.say(`a connection broke: ${message}`),
-      onBug: (error) => this.say(`a defect ends this cluster: ${inspect(error)}`),
+      onBrokenConnection: ({ message }) => this.say(`connection error: ${message}`),
+      onBug: (error) => this.say(`stopping the cluster after an internal error: ${inspect(error)}`),
     });
-    // Whatever ends this process: no node stays behind.
+    // Leave no node running, however this process exits.
     process.once('exit', () => {
       this.cluster.killAllNow();
       if (this.flags.ephemeral === true) this.removeFolder();
@@ -152,7 +150,7 @@ class DevSession {
     }
   }
 
-  /** Without waiting, for the last moment: nodes that were just killed may still write for an instant. */
+  /** Synchronous, because it runs in the exit handler. It retries because nodes that were just killed may still be writing. */
   private removeFolder(): void {
     rmSync(this.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
   }
@@ -249,8 +247,8 @@ class DevSession {
     // The prompt did not stop this node.
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
     if (!this.takesCommands) return 'it is not restarted automatically';
-    const again = `to start it again type: start ${id}`;
-    return exitCode === SERVER_EXIT.storage ? `do what its last line says, and then, ${again}` : again;
+    const again = `to restart it, type: start ${id}`;
+    return exitCode === SERVER_EXIT.storage ? `follow the advice in its last log line; then, ${again}` : again;
   }
 
   private stop(code: number): void {
@@ -258,7 +256,7 @@ class DevSession {
     this.stopping = true;
     this.givenUp.abort();
     this.ready.resolve();
-    this.say(this.colors.dim('stopping all nodes ... (Ctrl-C again kills them)'));
+    this.say(this.colors.dim('stopping all nodes... (press Ctrl-C again to kill them)'));
     this.cluster.stopAll(STOP_MS).then(() => this.ended.resolve(code), this.ended.reject);
   }
 
@@ -283,7 +281,7 @@ class DevSession {
         this.flags.engine === 'memory' ? 'in memory' : join(this.folder.path, id),
       ]),
     );
-    // "greeting" and "hello" in base64: bytes are base64 in the JSON of grpcurl.
+    // "greeting" and "hello" in base64, which is how grpcurl's JSON represents bytes.
     const request = '{"key":{"key":"Z3JlZXRpbmc="},"value":{"data":"aGVsbG8="}}';
     this.say(
       [
@@ -293,7 +291,7 @@ class DevSession {
         ),
         table.trimEnd(),
         '',
-        'Try, in another terminal:',
+        'Try these in another terminal:',
         ...(certificates === undefined
           ? []
           : [`  ${certificates.exportLine(ports.map(({ client }) => `${HOST}:${client}`))}`]),
@@ -306,11 +304,11 @@ class DevSession {
     );
   }
 
-  /** Commands typed while the log runs by. */
+  /** Reads commands from standard input. */
   private readCommands(): { close(): void } | undefined {
     if (!this.takesCommands) return undefined;
     const lines = createInterface({ input: this.terminal.stdin });
-    // A terminal that is gone says no more commands.
+    // Stop reading if the terminal goes away.
     this.terminal.stdin.on('error', () => lines.close());
     // Lines run in order, so a script can write a key, kill a node and read the key.
     let previous = Promise.resolve();
@@ -365,7 +363,7 @@ class DevSession {
     if (!['kill', 'stop', 'start', 'remove', 'replace'].includes(verb) || id === undefined) {
       this.say(`commands: ${COMMAND_HELP}; nodes: ${nodes}`);
       this.say(
-        `client commands: ${CLIENT_COMMANDS.join(', ')}. For the options, type for example: put --help`,
+        `client commands: ${CLIENT_COMMANDS.join(', ')}. To see a command's options, add --help, as in: put --help`,
       );
       return;
     }
@@ -373,7 +371,7 @@ class DevSession {
       isDevNode(id) && (this.plan.external.includes(id) || existsSync(join(this.folder.path, id)));
     if (!this.cluster.ids.includes(id) && !(verb === 'start' && isStartable)) {
       const advice = verb === 'remove' ? '. To delete a key, type: delete KEY' : '';
-      this.say(`no node ${escapeControls(id)}: there are ${nodes}${advice}`);
+      this.say(`there is no node ${escapeControls(id)}: the nodes are ${nodes}${advice}`);
       return;
     }
     if (verb === 'remove') return this.inBackground(this.memberChanges.remove(id));
@@ -384,9 +382,9 @@ class DevSession {
       return this.inBackground(ready.then((isReady) => isReady && this.say(`${id} is ready`)));
     }
     const how = verb === 'kill' ? await this.cluster.kill(id) : await this.cluster.stop(id, STOP_MS);
-    if (!this.stopping) this.say(`${id} has ended: ${how}; to start it again type: start ${id}`);
+    if (!this.stopping) this.say(`${id} has ended: ${how}; to restart it, type: start ${id}`);
   }
 }
 
-const COMMAND_HELP = 'kill n2 (as kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
+const COMMAND_HELP = 'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
 const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;

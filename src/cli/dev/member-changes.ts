@@ -1,4 +1,6 @@
-/** `add`, `remove n3` and `replace n2`, typed while `kindred dev` runs: what an operator does with `kindred cluster`, step by step. */
+/**
+ * The `add`, `remove` and `replace` commands of the `kindred dev` prompt. They automate an operator's steps with `kindred cluster`.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
@@ -19,7 +21,7 @@ export interface MemberChangeParts {
 }
 
 const lookMs = 200;
-/** Between two lines about the progress of one step. */
+/** The minimum interval between progress lines for the same phase. */
 const tellMs = 1_000;
 const silenceMsMax = 30_000;
 const stopMs = 10_000;
@@ -31,18 +33,16 @@ export class MemberChanges {
     this.#parts = parts;
   }
 
-  /** Adds a node. */
   async add(): Promise<void> {
     const id = await this.#startNode();
     if (id !== undefined) await this.#change({ add: [id] });
   }
 
-  /** Removes a node, which hands over its keys, and stops it. */
+  /** Removes a node, and stops it after its partitions have been transferred. */
   async remove(id: string): Promise<void> {
     await this.#change({ remove: [id], lost: this.#lost(id) });
   }
 
-  /** Lets a new node take the place of another. */
   async replace(id: string): Promise<void> {
     const newId = await this.#startNode();
     if (newId !== undefined) {
@@ -50,15 +50,15 @@ export class MemberChanges {
     }
   }
 
-  /** A node that does not run is taken for one that never will. */
+  /** A stopped node is treated as permanently lost. */
   #lost(id: string): string[] {
     return this.#parts.cluster.state(id) === 'stopped' ? [id] : [];
   }
 
-  /** Starts a node that waits to be added. `undefined`: it has ended, and its log says why. */
+  /** Starts a node that waits to be added. Returns `undefined` if the node exits, in which case its log shows why. */
   async #startNode(): Promise<string | undefined> {
     const { cluster, folder, client, say, giveUp } = this.#parts;
-    // Nodes that were started by hand have ids, too. The call also fails early if the prompt lacks permission.
+    // Nodes that were started manually use up IDs, too. The call also fails early if the prompt lacks permission.
     const known = await client.withClient(askClusterStatus);
     const id = folder.createNode(known.members.map((member) => member.id));
     await this.#parts.startNode(id);
@@ -72,7 +72,7 @@ export class MemberChanges {
         return member.id === id && member.state === MemberState.MEMBER_STATE_WAITING;
       });
       if (isWaiting) {
-        say(`${id} waits to be added`);
+        say(`${id} is waiting to be added`);
         return id;
       }
       await sleep(lookMs);
@@ -80,13 +80,13 @@ export class MemberChanges {
     return undefined;
   }
 
-  /** Plans a change, applies the plan, shows how far it is, and stops the nodes that have left. */
+  /** Plans and applies a change, reports its progress, and stops the nodes that have left. */
   async #change(wanted: Partial<PlanChangeRequest>): Promise<void> {
     const { cluster, say, giveUp } = this.#parts;
     await this.#parts.client.withClient(async (client) => {
       const request = PlanChangeRequest.fromPartial(wanted);
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
-      if (plan === undefined) throw new Error('assertion failed: a plan was answered');
+      if (plan === undefined) throw new Error('assertion failed: the response has a plan');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
       const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
       let told = { mapNumber: 0, atMs: 0 };

@@ -1,17 +1,14 @@
-/** The logs of several nodes as one that people can read: JSON lines in, one coloured line each out. */
+/** Merges the JSON logs of several nodes into one human-readable log, with a color for each node. */
 
 import { escapeControls } from '../../core/control-characters.ts';
 import type { Colors } from '../output/colors.ts';
 
-/** Functions that colour text, or leave it as it is. */
-
-/** Turns the lines of one node into lines of the merged log. */
 export type LineFormatter = (line: string) => string;
 
-/** Longer lines are cut: one node must not fill the terminal. */
+/** Longer lines are truncated, so that one node can't flood the terminal. */
 const LINE_LENGTH_MAX = 4000;
 
-/** A formatter for the node `id`; `index` gives it its colour, `width` is that of the longest id. */
+/** Returns a formatter for a node's lines. `index` selects the color, and `width` is the length of the longest node ID. */
 export function lineFormatter(
   id: string,
   options: { readonly index: number; readonly width: number; readonly colors: Colors },
@@ -47,7 +44,7 @@ function parseEvent(line: string): Record<string, unknown> | undefined {
       typeof value === 'string' ? escapeControls(value) : value,
     ) as Record<string, unknown>;
   } catch {
-    // Not ours (a library printed it): shown as it came.
+    // Not a JSON log line, probably because a library printed it. Show it unchanged.
     return undefined;
   }
 }

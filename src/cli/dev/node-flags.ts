@@ -1,4 +1,4 @@
-/** The flags of `kindred dev`, and the `kindred server` flags that they mean for each node. */
+/** The flags of `kindred dev`, and their translation into `kindred server` flags. */
 
 import { join } from 'node:path';
 import type { ServerFlags } from '../server/server-settings.ts';
@@ -22,7 +22,7 @@ export const HOST = '127.0.0.1';
 /** How long a stopping node may take to finish its requests. */
 const DRAIN_MS = 3000;
 
-/** The flags of `kindred server` for one node. `seeds` are the nodes that it asks for the current members. */
+/** Returns the `kindred server` flags for one node. It fetches the current members from `seeds`. */
 export function serverFlagsOf(
   flags: DevFlags,
   node: NodePorts,

@@ -1,8 +1,7 @@
-/** Ports of a development cluster: which, and whether they are free, asked before anything is started. */
+/** Assigns the ports of a development cluster, and checks that they are free. */
 
 import { createServer } from 'node:net';
 
-/** What one node of the cluster listens on. */
 export interface NodePorts {
   readonly id: string;
   readonly client: number;
@@ -10,33 +9,32 @@ export interface NodePorts {
   readonly http: number;
 }
 
-/** Peer ports start this much above the client ports, HTTP ports twice this much. */
+/** The offset from client ports to peer ports, and from peer ports to HTTP ports. */
 const STEP = 100;
-/** More would run into the ports of the next kind. */
+/** The limit keeps the client, peer and HTTP port ranges apart. */
 export const NODES_MAX = 50;
 
-/** `n1` at base, base + 100 and base + 200; `n2` one higher each; and so on. */
+/** `n1` gets base, base + 100 and base + 200. Each later node's ports are one higher. */
 export function planPorts(count: number, base: number): NodePorts[] {
   return Array.from({ length: count }, (_, index) => portsOf(`n${index + 1}`, base));
 }
 
-/** The ports of `n4`, and of any other node: they follow from its number. */
 export function portsOf(id: string, base: number): NodePorts {
   const index = numberOf(id) - 1;
   return { id, client: base + index, peer: base + STEP + index, http: base + 2 * STEP + index };
 }
 
-/** Whether the id has the form that `kindred dev` derives ports from: `n1` to `n50`. */
+/** Returns true for the IDs that `kindred dev` can derive ports from: `n1` to `n50`. */
 export function isDevNode(id: string): boolean {
   return /^n[1-9]\d*$/.test(id) && numberOf(id) <= NODES_MAX;
 }
 
-/** 4 for `n4`. */
+/** Returns 4 for `n4`. */
 export function numberOf(id: string): number {
   return Number(id.slice(1));
 }
 
-/** The ports of the plan that something else holds, with what they would have been for. */
+/** Returns the planned ports that are already in use, each with its intended purpose. */
 export async function busyPorts(
   plan: readonly NodePorts[],
   host: string,

@@ -1,4 +1,4 @@
-/** The prompt of `kindred dev` as a client of its own cluster: runs `get`, `put` and similar commands, and explains failures. */
+/** Runs `get`, `put` and similar commands from the `kindred dev` prompt against its own cluster. */
 
 import { Readable } from 'node:stream';
 import { ClusterClient } from '../client/client.ts';
@@ -74,7 +74,6 @@ export class PromptClient {
     }
   }
 
-  /** The message for a failed prompt command. */
   errorText(error: Error): string {
     if (!(error instanceof CallFailure)) return `error: ${error.message}`;
     const whenUnknown = 'to see whether the change has started, type: cluster status';

@@ -1,5 +1,3 @@
-/** Lines typed at the prompt of `kindred dev`. */
-
 import { UsageError } from '../output/terminal.ts';
 
 /** The `kindred` commands that the prompt runs against its own cluster. Each of them finishes without further input. */

@@ -13,7 +13,7 @@ function change(step: ChangeStep, other: string, without?: readonly string[]): o
   return { change: { step, other: arrangement(other), without } };
 }
 
-/** The replica id of each node is its number. */
+/** Each node's replica ID is its number. */
 function plan(maps: Readonly<Record<string, ClusterMap | undefined>>): object {
   const stored = Object.entries(maps).map(([id, map]): [string, StoredNode] => [
     id,

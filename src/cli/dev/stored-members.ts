@@ -1,6 +1,6 @@
 /**
- * Which nodes `kindred dev` starts. The newest cluster map in the nodes' data directories decides, so it doesn't matter how the
- * membership was changed, or whether the change finished.
+ * Decides which nodes `kindred dev` starts, based on the newest cluster map in their data directories. This works however the
+ * membership was changed, and whether or not the change finished.
  */
 
 import { existsSync } from 'node:fs';
@@ -15,7 +15,6 @@ import { openEngine } from '../../storage/engines/open-engine.ts';
 import { IdentityError, readIdentity } from '../../storage/stores/identity-format.ts';
 import { isDevNode } from './port-plan.ts';
 
-/** What the data directory of a node records. */
 export interface StoredNode {
   /** Undefined until the first change of members, buckets or access rules. */
   readonly map: ClusterMap | undefined;

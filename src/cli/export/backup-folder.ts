@@ -1,6 +1,6 @@
 /**
- * A backup on the disk: `backup.json` lists its parts, and each file beside it is a complete export. The list is written again
- * after each file, so a backup that was interrupted continues after the last file.
+ * A backup directory holds a manifest, `backup.json`, and files that are each a complete export. The manifest is rewritten after
+ * each file, so an interrupted backup resumes after the last one.
  */
 
 import { open, readFile, rename, stat } from 'node:fs/promises';
@@ -12,7 +12,7 @@ import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from '.
 export interface BackupFile {
   readonly name: string;
   readonly records: number;
-  /** Of its records: see record-lines.ts. */
+  /** The checksum of the file's records. See record-lines.ts. */
   readonly crc32: string;
   readonly bytes: number;
 }
@@ -20,36 +20,36 @@ export interface BackupFile {
 export interface BackupBucket {
   readonly name: string;
   readonly files: readonly BackupFile[];
-  /** Where the export goes on, as base64. Empty: from the start. */
+  /** The base64 token from which the export resumes. Empty at the start. */
   readonly resumeToken: string;
   readonly isDone: boolean;
 }
 
-/** The settings of a bucket with the names and values of a configuration file. */
+/** A bucket's settings, in the format of the configuration file. */
 export type BucketSettings = Readonly<Record<string, unknown>> & { readonly name: string };
 
-/** The content of `backup.json`. Backups are kept for years, so it may only gain parts. */
+/** The content of `backup.json`. Backups are kept for years, so the only allowed change is adding fields. */
 export interface BackupManifest {
   readonly kindredBackup: 1;
   readonly cluster: string;
-  /** ISO 8601. What was written later may be missing. */
+  /** The start time in ISO 8601. Later writes may be missing from the backup. */
   readonly begun: string;
-  /** `null`: it is not finished. */
+  /** Null until the backup is complete. */
   readonly finished: string | null;
-  /** `kindred cluster export`. */
+  /** The output of `kindred cluster export`. */
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
-  /** The number of the cluster map that had these buckets, or of a newer one. */
+  /** The version of a cluster map at least as new as `configuration`. */
   readonly mapNumber?: number;
   /** A restore advances the revisions of linearizable keys past this one. Backups of release 0.2.0 lack it. */
   readonly recentRevision?: number;
-  /** Roles, identities and quotas, without tokens. `null`: whoever made the backup may not see them. */
+  /** Roles, identities and quotas, without tokens. Null if the caller lacked permission to read them. */
   readonly access: unknown;
   readonly buckets: readonly BackupBucket[];
 }
 
 const manifestName = 'backup.json';
 
-/** `undefined`: there is none. Throws UsageError if it cannot be used. */
+/** Returns `undefined` if there is no manifest. Throws UsageError if it is unusable. */
 export async function readManifest(directory: string): Promise<BackupManifest | undefined> {
   const path = join(directory, manifestName);
   let text: string;
@@ -66,12 +66,12 @@ export async function readManifest(directory: string): Promise<BackupManifest | 
     const manifest = JSON.parse(text) as BackupManifest;
     if (manifest.kindredBackup === 1 && Array.isArray(manifest.buckets)) return manifest;
   } catch (error) {
-    throw new UsageError(`${path} is damaged: ${(error as Error).message}`, { cause: error });
+    throw new UsageError(`${path} is corrupt: ${(error as Error).message}`, { cause: error });
   }
-  throw new UsageError(`${path} is not of a backup that this release of kindred reads`);
+  throw new UsageError(`${path} is not a backup manifest that this release of kindred supports`);
 }
 
-/** In one step: a crash leaves the old one or the new one. */
+/** Replaces the manifest atomically. */
 export async function writeManifest(directory: string, manifest: BackupManifest): Promise<void> {
   const path = join(directory, manifestName);
   const file = await open(`${path}.new`, 'w');
@@ -84,23 +84,23 @@ export async function writeManifest(directory: string, manifest: BackupManifest)
   await rename(`${path}.new`, path);
 }
 
-/** Reads a whole file. Returns why it is not what the backup says, or `undefined`. */
+/** Verifies a file against its manifest entry. Returns the problem, if any. */
 export async function fileProblem(directory: string, file: BackupFile): Promise<string | undefined> {
   const path = join(directory, file.name);
   const check = new ExportCheck();
   let sum = noRecords;
   try {
     const { size } = await stat(path);
-    if (size !== file.bytes) return `${path} has ${size} bytes, and should have ${file.bytes}`;
+    if (size !== file.bytes) return `${path} has ${size} bytes, but should have ${file.bytes}`;
     for await (const line of fileLines(path)) if (check.next(line)) sum = withRecord(sum, line);
     check.finish();
   } catch (error) {
-    if (error instanceof IncompleteExport) return `${path} is not whole: ${error.message}`;
+    if (error instanceof IncompleteExport) return `${path} is incomplete: ${error.message}`;
     if (error instanceof UsageError) return error.message;
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === undefined) throw error;
     return code === 'ENOENT' ? `${path} is missing` : `${path} cannot be read: ${message}`;
   }
   const isSame = sum.records === file.records && crcText(sum.crc32) === file.crc32;
-  return isSame ? undefined : `${path} holds other records than it should`;
+  return isSame ? undefined : `the records in ${path} don't match the manifest`;
 }

@@ -1,4 +1,4 @@
-/** Exports all buckets of a cluster into a directory, in files of a limited size that are read again once they are written. */
+/** Exports all buckets of a cluster to a directory, in size-limited files that are verified after they are written. */
 
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -28,9 +28,9 @@ export interface BackupOptions {
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
 
-/** Names the directory that keeps the files of buckets that start over. */
+/** The name prefix of the directory that keeps the old files of buckets that start over. */
 const earlierPrefix = 'earlier-';
-/** About how many bytes of lines a file gets, before it is compressed. */
+/** The approximate uncompressed size of a file. */
 const fileBytes = 256 * 1024 * 1024;
 
 /** Starts a backup, or resumes an interrupted one with the buckets that the cluster has now. Throws UsageError and CallFailure. */
@@ -43,7 +43,7 @@ export async function openBackup(
   const { text, mapNumber, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
     const { configuration, recentRevision = 0 } = exported;
-    // Asked behind that, so that no bucket is newer than the map with this number.
+    // Fetch the map version second, so that no exported bucket is newer than that map.
     const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
     return { text: configuration, recentRevision, mapNumber: topology?.epoch ?? 0 };
   });
@@ -53,13 +53,13 @@ export async function openBackup(
     await mkdir(directory, { recursive: true });
     // A run that was killed while it wrote its first manifest leaves only the temporary file.
     if ((await readdir(directory)).some((name) => name !== 'backup.json.new'))
-      throw new UsageError(`${directory} is not empty, and has no backup: choose another directory`);
+      throw new UsageError(`${directory} is not empty and does not contain a backup: choose another directory`);
   } else if (found.finished !== null)
     throw new UsageError(
-      `${directory} has a backup of ${found.cluster} from ${found.begun}: choose another directory`,
+      `${directory} already contains a backup of ${found.cluster} from ${found.begun}: choose another directory`,
     );
   else if (found.cluster !== cluster)
-    throw new UsageError(`${directory} has an unfinished backup of ${found.cluster}, and this is ${cluster}`);
+    throw new UsageError(`${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`);
   else if (mapNumber < (found.mapNumber ?? 0))
     throw new UsageError(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
@@ -87,7 +87,7 @@ export async function openBackup(
   return manifest;
 }
 
-/** Carries over the progress of an interrupted backup where it is still valid. `obsolete`: the files of buckets that start over. */
+/** Carries over an interrupted backup's progress where it is still valid. `obsolete` lists the files of buckets that start over. */
 function bucketsToSave(
   found: BackupManifest | undefined,
   names: readonly string[],
@@ -117,7 +117,7 @@ function bucketsToSave(
   return { buckets, obsolete };
 }
 
-/** Resolves with what there is when all is done, or when the signal was aborted. */
+/** Resolves with the manifest when the backup is complete or the signal is aborted. */
 export async function runBackup(
   client: ClusterClient,
   directory: string,
@@ -143,10 +143,7 @@ export async function runBackup(
   return manifest;
 }
 
-/**
- * Writes the next file of a bucket. If it is interrupted it is a complete file all the same, and the next file continues after
- * it.
- */
+/** Writes a bucket's next file. An interrupted file is still a valid export, and the next file resumes after it. */
 async function writeFile(
   client: ClusterClient,
   directory: string,
@@ -156,7 +153,7 @@ async function writeFile(
 ): Promise<BackupBucket> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
   const path = join(directory, name);
-  // Of a process that was killed.
+  // A killed process may have left a partial file.
   await rm(path, { force: true });
   const output = await fileOutput(path, undefined);
   const before = bucket.files.reduce((sum, { records }) => sum + records, 0);
@@ -183,11 +180,11 @@ async function writeFile(
     }
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
-    // It was deleted since the backup began, with all its keys.
+    // The bucket and all its keys were deleted after the backup started.
     isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber);
     if (isDone)
       note(
-        `bucket ${bucket.name} was deleted during the backup, which has only the keys that were read before`,
+        `bucket ${bucket.name} was deleted during the backup, so only the keys read before then were saved`,
       );
     else failure = error;
   }
@@ -205,17 +202,17 @@ async function writeFile(
   }
   const problem = await fileProblem(directory, file);
   if (problem !== undefined)
-    throw new UsageError(`${problem}, right after it was written: is the disk all right?`);
+    throw new UsageError(`verification failed right after writing: ${problem}. Check the disk`);
   return { ...bucket, files: [...bucket.files, file], resumeToken, isDone };
 }
 
 const noBytes = new Uint8Array(0);
 
-/** `null` for callers who may not see it. */
+/** Returns null if the caller lacks permission. */
 async function accessOf(client: ClusterClient): Promise<unknown> {
   try {
     const access = await client.query(AccessServiceDefinition, 'getAccess', {});
-    // Of tokens a cluster knows only hashes, and tells nobody.
+    // The cluster stores only hashes of tokens and never reveals them.
     return GetAccessResponse.toJSON({ ...access, tokens: [], mapNumber: undefined });
   } catch (error) {
     if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return null;

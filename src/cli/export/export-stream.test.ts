@@ -1,4 +1,4 @@
-/** Calls to machines that disappear, so that nothing more comes from there, and to those that must not get a token. */
+/** Tests calls to machines that vanish without closing connections, and to machines that must not receive a token. */
 
 import { type AddressInfo, connect, createServer as createSocketServer, type Socket } from 'node:net';
 import { createServer, ServerError, Status } from 'nice-grpc';
@@ -14,7 +14,7 @@ afterEach(async () => {
   vi.unstubAllEnvs();
 });
 
-/** Carries bytes to `port` until `vanish`. Without a port, nothing ever answers. */
+/** Proxies to `port` until `vanish` is called. Without a port, it never responds. */
 async function machine(port?: number): Promise<{ readonly address: string; vanish(): void }> {
   const sockets: Socket[] = [];
   const server = createSocketServer((near) => {
@@ -49,14 +49,14 @@ function exported(
   return node.export(ExportRequest.create(), new AbortController().signal);
 }
 
-test('a machine that disappears during an export is left, and another node may go on', async () => {
+test('abandons a machine that vanishes during an export, with a retryable error', async () => {
   const server = createServer();
   server.add(ExportServiceDefinition, {
     async *export(_request, { signal }) {
       yield { progress: 0.5 };
       await new Promise((resolve) => signal.addEventListener('abort', resolve));
     },
-    // biome-ignore lint/correctness/useYield: never asked
+    // biome-ignore lint/correctness/useYield: never called
     async *import() {
       throw new ServerError(Status.UNIMPLEMENTED, '');
     },
@@ -72,7 +72,7 @@ test('a machine that disappears during an export is left, and another node may g
   expect(isPassing(failure as never)).toBe(true);
 });
 
-test('a machine that has disappeared before is left, too', async () => {
+test('abandons a machine that vanished before the export', async () => {
   const { address } = await machine();
   await expect(exported(address, { connectMs: 300 }).next()).rejects.toMatchObject({
     code: 'UNAVAILABLE',
@@ -81,9 +81,9 @@ test('a machine that has disappeared before is left, too', async () => {
   });
 });
 
-test('a token does not leave this machine in plain text, as with all other calls', async () => {
+test('does not send a token to another machine in plaintext', async () => {
   const { address } = await machine();
-  // It leads to this machine as well, but does not look like it.
+  // This address is also local, but doesn't look like a loopback address.
   const elsewhere = address.replace('127.0.0.1', '0.0.0.0');
   const rejected = {
     code: 'UNAUTHENTICATED',

@@ -20,7 +20,7 @@ import { CallFailure, itemFailure } from '../client/failure.ts';
 import { resumedStream } from '../client/resumed-stream.ts';
 import { isOutdated, isPassing } from './retry-budget.ts';
 
-/** Records stay encoded here, because only record-json.ts looks into them. */
+/** Records stay encoded here, because only record-json.ts needs their content. */
 export interface ExportedPart extends Omit<ExportResponse, 'records'> {
   readonly records: readonly Uint8Array[];
 }
@@ -35,7 +35,7 @@ const wireType = 7;
 /** The gRPC status code. */
 const unauthenticated = 16;
 
-/** A machine that has disappeared neither refuses nor closes a connection, so only timeouts detect it. */
+/** A vanished machine neither rejects nor closes a connection, so only timeouts detect it. */
 const defaultTimeouts = { timeoutMs: 10_000, keepaliveMs: 10_000 };
 
 const { export: exportMethod, import: importMethod } = ExportServiceDefinition.methods;
@@ -59,8 +59,8 @@ const pipelineService = {
 };
 
 /**
- * Exports a range through any endpoint, and continues through the next one if a node fails. Ends early, without an error, when `stop`
- * is aborted. `mapNumber`: see `isOutdated`. Throws CallFailure.
+ * Exports a range through any endpoint, and fails over to the next one if a node fails. Ends early without an error when `stop` is
+ * aborted. See `isOutdated` for `mapNumber`. Throws CallFailure.
  */
 export async function* exportRange(
   client: ClusterClient,
@@ -115,7 +115,7 @@ export class ExportNode {
     }
   }
 
-  /** `messages`: from `recordsMessage` and `pieceMessages`. */
+  /** `messages` come from `recordsMessage` and `pieceMessages`. */
   import(messages: AsyncIterable<Uint8Array>, stop: AbortSignal): AsyncIterable<ImportResponse> {
     const responses = this.#client.stream(this.endpoint, exportService, 'import', messages, { stop });
     return this.#untilNewToken(responses, ({ failures }) => failures);
@@ -150,14 +150,13 @@ function rethrowAsUnknown(error: unknown): never {
   throw error instanceof CallFailure && error.reason === 'CONNECTION' ? error.afterUnknown() : error;
 }
 
-/** A message with these encoded records. */
 export function recordsMessage(records: readonly Uint8Array[]): Uint8Array {
   const writer = new BinaryWriter();
   for (const record of records) writer.uint32(recordsTag).bytes(record);
   return writer.finish();
 }
 
-/** Messages with one encoded record that is too large for any. */
+/** Splits an encoded record that is too large for a single message. */
 export function pieceMessages(record: Uint8Array, pieceBytes: number): readonly Uint8Array[] {
   const messages: Uint8Array[] = [];
   for (let from = 0; from < record.length; from += pieceBytes) {

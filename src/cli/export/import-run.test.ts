@@ -1,4 +1,4 @@
-/** Imports through several nodes, some of which do not do their part. */
+/** Tests imports through several nodes, some of which fail. */
 
 import { type AddressInfo, createServer as createSocketServer, type Socket } from 'node:net';
 import { createServer, ServerError, Status } from 'nice-grpc';
@@ -13,7 +13,7 @@ afterEach(async () => {
   for (const end of ends.splice(0).reverse()) await end();
 });
 
-/** Takes connections, and never says anything. */
+/** Accepts connections but never responds. */
 async function silentNode(): Promise<string> {
   const sockets: Socket[] = [];
   const server = createSocketServer((socket) => {
@@ -28,7 +28,7 @@ async function silentNode(): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-/** `received`: the keys that it has merged. `refuses`: it merges none. */
+/** `received` lists the merged keys. With `rejects`, the node rejects every record. */
 async function respondingNode({ rejects = false } = {}): Promise<{
   readonly endpoint: string;
   readonly received: Set<string>;
@@ -36,7 +36,7 @@ async function respondingNode({ rejects = false } = {}): Promise<{
   const received = new Set<string>();
   const server = createServer();
   server.add(ExportServiceDefinition, {
-    // biome-ignore lint/correctness/useYield: never asked
+    // biome-ignore lint/correctness/useYield: never called
     async *export() {
       throw new ServerError(Status.UNIMPLEMENTED, '');
     },
@@ -60,7 +60,7 @@ async function* linesOf(records: number): AsyncGenerator<RecordLine, void, undef
   }
 }
 
-/** Through a silent node and this one. It must end before the silent one is given up, which takes 10 s. */
+/** Imports through a silent node and this endpoint. The import must finish before the silent node's 10 s timeout. */
 async function imported(endpoint: string): Promise<ImportTotals> {
   const client = new ClusterClient([await silentNode(), endpoint], { timeoutMs: 5_000 });
   const options = { bucket: undefined, signal: new AbortController().signal, onProgress: () => {} };
@@ -72,13 +72,13 @@ async function imported(endpoint: string): Promise<ImportTotals> {
   }
 }
 
-test('what a silent node was to get goes to another one, and nobody waits for the silent one', async () => {
+test('sends all records to another node without waiting for a silent one', async () => {
   const { endpoint, received } = await respondingNode();
   const totals = await imported(endpoint);
   expect([received.size, totals.merged, totals.done]).toEqual([1_200, 1_200, 1_200]);
 });
 
-test('a refusal is told at once, although another node is silent', async () => {
+test('reports a rejection immediately even if another node is silent', async () => {
   const { endpoint } = await respondingNode({ rejects: true });
   await expect(imported(endpoint)).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
 });

@@ -1,6 +1,6 @@
 /**
- * Sends records to a cluster, through all endpoints at the same time. What a node has not answered is sent again, perhaps to
- * another node. That does no harm, because records are merged.
+ * Sends records to a cluster through all endpoints in parallel. Unacknowledged records are resent, possibly to another node. That
+ * is safe because merging a record is idempotent.
  */
 
 import { setImmediate } from 'node:timers/promises';
@@ -14,16 +14,16 @@ import type { RecordLine } from './record-lines.ts';
 import { isPassing, RetryBudget } from './retry-budget.ts';
 
 export interface ImportTotals {
-  /** Records that are part of what is stored now. */
+  /** Records that were merged into the cluster. */
   merged: number;
-  /** Of these, how many were before. */
+  /** Merged records that the cluster already had. */
   contained: number;
-  /** Keys of linearizable buckets that have another value, which stays. */
+  /** Linearizable keys that kept a different existing value. */
   kept: number;
   failed: number;
-  /** Why the first of those failed. */
+  /** The messages of the first few failures. */
   readonly failures: string[];
-  /** So many records from the beginning are done. */
+  /** The number of records from the start of the input that are finished. */
   done: number;
 }
 
@@ -31,25 +31,24 @@ interface EncodedRecord extends Pick<RecordLine, 'place'> {
   readonly bytes: Uint8Array;
 }
 
-/** Records that are sent together: many, or a single large one. */
+/** A batch of records, or a single large record. */
 interface Chunk {
   readonly number: number;
-  /** How many lines it began with. */
+  /** The chunk's original line count. */
   readonly lines: number;
   readonly records: readonly EncodedRecord[];
 }
 
-/** A message that has no answer yet. */
 interface SentMessage {
   readonly chunk: Chunk;
-  /** Others follow that belong to the same record. */
+  /** True if more pieces of the same record follow. */
   readonly continues: boolean;
 }
 
-/** What one stream has sent. */
+/** The state of one stream. */
 interface Sending {
   readonly unanswered: SentMessage[];
-  /** Wakes whoever waits until there are fewer. */
+  /** Wakes the sender when a response arrives. */
   answered: () => void;
   isOver: boolean;
 }
@@ -58,12 +57,12 @@ const chunkRecordsMax = 500;
 const chunkBytes = 512 * 1024;
 /** A larger record is sent in pieces of this size. */
 const pieceBytes = 3 * 1024 * 1024;
-/** The node works on one message while the next is on its way. */
+/** The node processes one message while the next is in flight. */
 const unansweredMax = 2;
 const failuresTold = 10;
 
 export interface ImportRunOptions {
-  /** In place of that of the records. */
+  /** Overrides the records' bucket. */
   readonly bucket: string | undefined;
   readonly signal: AbortSignal;
   readonly onProgress: (totals: ImportTotals) => void;
@@ -74,21 +73,22 @@ export class ImportRun {
   readonly #client: ClusterClient;
   readonly #lines: AsyncIterator<RecordLine>;
   readonly #options: ImportRunOptions;
-  /** To be sent, or sent again. */
   readonly #waiting: Chunk[] = [];
-  /** Lines of chunks that are done, by number, where one before them is not. */
+  /** The line counts of chunks that finished out of order, by chunk number. */
   readonly #doneAhead = new Map<number, number>();
-  /** Aborted when all is done, or one node has said what all would say. Then nobody waits for a node that does not answer. */
+  /**
+   * Aborted when the import is done, or after an error that every node would return. This stops the wait for unresponsive nodes.
+   */
   readonly #end = new AbortController();
-  /** The same, or the caller's signal. */
+  /** Combines `#end` with the caller's signal. */
   readonly #over: AbortSignal;
   #reading: Promise<void> = Promise.resolve();
   #isRead = false;
-  /** Why the lines ended too early. What came before is imported. */
+  /** The error that ended the input early. The lines before it are still imported. */
   #unread: unknown;
   #chunks = 0;
   #chunksDone = 0;
-  /** The first chunk that is not done. */
+  /** The number of the first unfinished chunk. */
   #firstOpen = 0;
 
   constructor(client: ClusterClient, lines: AsyncIterable<RecordLine>, options: ImportRunOptions) {
@@ -98,7 +98,7 @@ export class ImportRun {
     this.#over = AbortSignal.any([options.signal, this.#end.signal]);
   }
 
-  /** Resolves when all is done, or the signal was aborted. Rejects with CallFailure, and with what the lines throw. */
+  /** Resolves when the import is done or the signal is aborted. Rejects with CallFailure, or with an error from the input. */
   async run(): Promise<ImportTotals> {
     const { signal } = this.#options;
     let endpoints = this.#client.endpoints;
@@ -106,10 +106,10 @@ export class ImportRun {
       const ended = await Promise.allSettled(endpoints.map((endpoint) => this.#work(endpoint)));
       const failures = ended.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []));
       endpoints = endpoints.filter((_, at) => ended[at]?.status === 'fulfilled');
-      // A node that cannot be reached leaves its part to the others.
+      // The remaining nodes take over from an unreachable one.
       const other = failures.find((failure) => !isOfOneNode(failure));
       if (other !== undefined || endpoints.length === 0) throw other ?? failures[0];
-      // A stream that has failed may still be giving back what it was about to send.
+      // A failed stream may still be requeuing the chunk that it was about to send.
       await setImmediate();
       this.#checkNothingLost();
     }
@@ -121,13 +121,12 @@ export class ImportRun {
     return this.#isRead && this.#chunksDone === this.#chunks;
   }
 
-  /** Whatever is not done has to wait for a node. Otherwise the import would never end. */
+  /** Every unfinished chunk must be queued, or the import would never end. */
   #checkNothingLost(): void {
     if (this.#isRead && !this.#isDone && this.#waiting.length === 0 && !this.#options.signal.aborted)
       throw new Error('assertion failed: some records are neither imported nor waiting');
   }
 
-  /** Sends to one node until nothing is left. */
   async #work(endpoint: string): Promise<void> {
     const retryBudget = new RetryBudget(this.#over);
     const node = new ExportNode(this.#client, endpoint);
@@ -145,14 +144,14 @@ export class ImportRun {
     }
   }
 
-  /** Resolves when nothing is left, or with a failure that may pass. */
+  /** Resolves when nothing is left to send, or with a transient failure. */
   async #stream(node: ExportNode, retryBudget: RetryBudget): Promise<CallFailure | undefined> {
     const { signal } = this.#options;
     const sending: Sending = { unanswered: [], answered: () => {}, isOver: false };
     const { unanswered } = sending;
     try {
       await node.connect(this.#over);
-      // Other nodes may have taken everything meanwhile.
+      // Other nodes may have taken all the chunks while this one was connecting.
       if (this.#waiting.length === 0 || this.#over.aborted) return undefined;
       for await (const response of node.import(this.#messages(sending), signal)) {
         const sent = unanswered.shift() as SentMessage;
@@ -173,12 +172,12 @@ export class ImportRun {
     }
   }
 
-  /** Asked for the first message when the node is connected. So one that never answers keeps nothing from the others. */
+  /** Iteration starts only after the node has connected, so an unresponsive node doesn't hold on to any chunks. */
   async *#messages(sending: Sending): AsyncGenerator<Uint8Array, void, undefined> {
     const { unanswered } = sending;
     for (let chunk = await this.#next(); chunk !== undefined; chunk = await this.#next()) {
       if (sending.isOver) {
-        // The stream has failed while this chunk was read.
+        // The stream failed while this chunk was being read.
         this.#waiting.push(chunk);
         return;
       }
@@ -196,8 +195,8 @@ export class ImportRun {
   }
 
   /**
-   * Notes what became of a chunk. Records with a failure that may pass are sent again, and the failure is returned. Throws one that all other
-   * records would have, too.
+   * Records a chunk's results. Requeues records with a transient failure and returns that failure. Throws a failure that would
+   * affect every record.
    */
   #take(
     chunk: Chunk,
@@ -242,7 +241,7 @@ export class ImportRun {
     }
   }
 
-  /** What to send next. `undefined`: nothing is left, but for what other streams have not finished. */
+  /** Returns the next chunk, or `undefined` if the only remaining chunks are in flight on other streams. */
   async #next(): Promise<Chunk | undefined> {
     await this.#isAnyLeft();
     return this.#waiting.shift();
@@ -250,7 +249,7 @@ export class ImportRun {
 
   async #isAnyLeft(): Promise<boolean> {
     if (this.#waiting.length === 0) {
-      // One after the other, so that a chunk has lines that follow each other.
+      // Serialize reads, so that each chunk has consecutive lines.
       this.#reading = this.#reading.then(() => (this.#waiting.length === 0 ? this.#read() : undefined));
       await this.#reading;
     }
@@ -312,12 +311,12 @@ function messagesOf({ records }: Chunk): readonly Uint8Array[] {
   return [recordsMessage(records.map(({ bytes }) => bytes))];
 }
 
-/** Whether another node may do better. */
+/** Returns true if another node might succeed. */
 function isOfOneNode(failure: unknown): boolean {
   return failure instanceof CallFailure && failure.isOfThisEndpoint;
 }
 
-/** A caller who may not write, or whose bucket does not exist, need not be told so a million times. */
+/** Returns true for a failure that would repeat for every record, such as a missing permission or bucket. */
 function endsAll({ code, reason }: CallFailure): boolean {
   return code === 'PERMISSION_DENIED' || code === 'UNAUTHENTICATED' || reason === 'BUCKET_UNKNOWN';
 }

@@ -1,4 +1,4 @@
-/** Lines of files and pipes, compressed or not, in UTF-8 or in the UTF-16 that PowerShell writes. */
+/** Reads lines from files and pipes. The input may be compressed, and in UTF-8 or in the UTF-16 that PowerShell writes. */
 
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
@@ -10,7 +10,7 @@ import { UsageError } from '../output/terminal.ts';
 const lineBytesMax = 128 * 1024 * 1024;
 const lineFeed = 10;
 const carriageReturn = 13;
-/** So many show how a text is encoded. */
+/** The number of bytes needed to detect the encoding. */
 const encodingBytes = 3;
 const gzipMark = [0x1f, 0x8b];
 
@@ -20,8 +20,8 @@ export function fileLines(path: string): AsyncGenerator<string, void, undefined>
 }
 
 /**
- * Without line ends, empty lines and a byte order mark. What begins like a gzip file is decompressed. Throws UsageError, which names the input, if it
- * cannot be read.
+ * Yields the nonempty lines, without line endings or a byte order mark. Decompresses gzip input. Throws UsageError if the input is
+ * unreadable.
  */
 export async function* linesOf(input: Readable, name: string): AsyncGenerator<string, void, undefined> {
   try {
@@ -38,7 +38,7 @@ export function rethrowUnreadable(error: unknown, name: string): never {
   throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
 }
 
-/** Lines are cut at bytes, which takes UTF-8. */
+/** Transcodes to UTF-8, because lines are split at the byte level. */
 async function* inUtf8(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
   let start: Buffer | undefined = Buffer.alloc(0);
@@ -83,13 +83,13 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
     }
     if (from < chunk.length) rest.push(chunk.subarray(from));
     restBytes += chunk.length - from;
-    if (restBytes > lineBytesMax) throw new UsageError('a line is longer than any record: this is no export');
+    if (restBytes > lineBytesMax) throw new UsageError('the input is not an export: a line is longer than any valid record');
   }
   const last = text(Buffer.concat(rest));
   if (last !== '') yield last;
 }
 
-/** The bytes of the input, decompressed if it is a gzip file. */
+/** Returns the input's bytes, decompressed if it is a gzip file. */
 export async function decompressed(input: Readable): Promise<AsyncIterable<Buffer>> {
   const chunks = input[Symbol.asyncIterator]() as AsyncIterator<Buffer | string>;
   let start = Buffer.alloc(0);

@@ -8,20 +8,18 @@ import { timestampText } from '../output/response-text.ts';
 
 export interface PlainOptions {
   readonly format: 'jsonl' | 'csv';
-  /** Writes all keys and values in base64. */
   readonly base64: boolean;
 }
 
 /** Why a key is missing from the file. */
 export type Omission = 'siblings' | 'binary' | 'group';
-/** What the line of a key doesn't preserve. */
+/** The information that a key's line doesn't preserve. */
 export type Loss = 'crdt' | 'attributes';
 
 export type PlainLine =
   | { readonly kind: 'line'; readonly text: string; readonly loss: Loss | undefined }
   | { readonly kind: 'omitted'; readonly why: Omission; readonly key: string };
 
-/** The text before the first row. */
 export function plainHeader({ format, base64 }: PlainOptions): string {
   if (format === 'jsonl') return '';
   return base64 ? 'keyBase64,valueBase64\n' : 'key,value\n';
@@ -73,12 +71,12 @@ export function plainLine({ key, result }: ScanRow, options: PlainOptions): Plai
   };
 }
 
-/** RFC 4180. */
+/** Quotes a cell as specified in RFC 4180. */
 function csvCell(text: string): string {
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** Each text follows a number of keys. */
+/** Each warning is printed after a key count. */
 export const PLAIN_WARNINGS: Readonly<Record<Omission | Loss, string>> = {
   siblings: 'left out because of siblings. Resolve them with "kindred resolve", or add --on-conflict latest',
   binary: 'left out because CSV has no binary data. Add --base64, or use --format jsonl',

@@ -4,7 +4,7 @@ import { planBucket } from './planned-bucket.ts';
 const saved = { name: 'carts', replication: 3, read_level: 'three', write_level: 'two', ttl_ms: 5 };
 const twoNodes = { members: [{}, {}], buckets: [{ name: 'default' }] };
 
-test('a new bucket of a smaller cluster gets as many copies as there are nodes, and levels that they can meet', () => {
+test('caps the replication factor and consistency levels of a new bucket in a smaller cluster', () => {
   expect(planBucket(saved, 'old', twoNodes)).toEqual({
     name: 'old',
     exists: false,
@@ -15,7 +15,7 @@ test('a new bucket of a smaller cluster gets as many copies as there are nodes, 
   expect(planBucket(saved, 'old', oneNode).settings).toMatchObject({ read_level: 'all', write_level: 'all' });
 });
 
-test('a bucket that exists keeps its settings, and those that it could have again are told', () => {
+test('keeps the settings of an existing bucket and reports those that differ from the backup', () => {
   const present = { name: 'carts', replication: 2, read_level: 'all', write_level: 'quorum', ttl_ms: 5 };
   const { exists, had } = planBucket(saved, 'carts', { ...twoNodes, buckets: [present] });
   expect([exists, had]).toEqual([true, { write_level: 'two' }]);

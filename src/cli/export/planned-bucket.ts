@@ -1,8 +1,8 @@
-/** What has to be done about a bucket of a backup before its records come: it is created, or is there already. */
+/** Decides whether a restore has to create a bucket, and with which settings. */
 
 import type { BucketSettings } from './backup-folder.ts';
 
-/** `kindred cluster export`, as far as a restore needs it. */
+/** The parts of `kindred cluster export` that a restore needs. */
 export interface ClusterConfiguration {
   readonly members: readonly object[];
   readonly buckets: readonly BucketSettings[];
@@ -10,17 +10,17 @@ export interface ClusterConfiguration {
 
 export interface PlannedBucket {
   readonly name: string;
-  /** The cluster has it already, and it keeps its settings. */
+  /** True if the cluster already has the bucket, which then keeps its settings. */
   readonly exists: boolean;
-  /** For a new one. */
+  /** The settings for a new bucket. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** What it had in the backup, where that differs from what it has or gets now. */
+  /** The settings in the backup that differ from those that the bucket will have. */
   readonly had: Readonly<Record<string, string>>;
 }
 
 const responsesOf: Readonly<Record<string, number>> = { two: 2, three: 3 };
 
-/** `saved`: the settings in the backup. `name`: in the cluster. */
+/** `saved` holds the settings in the backup, and `name` is the bucket's name in the target cluster. */
 export function planBucket(
   { name: _, ...saved }: BucketSettings,
   name: string,
@@ -34,7 +34,7 @@ export function planBucket(
   return { name, exists: present !== undefined, settings, had };
 }
 
-/** There are no more copies than nodes, and a level cannot ask for more answers than there are copies. */
+/** Caps the replication factor at the number of nodes, and the consistency levels at the replication factor. */
 function fittingSettings(
   saved: Readonly<Record<string, unknown>>,
   nodes: number,

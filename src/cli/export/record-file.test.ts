@@ -10,7 +10,7 @@ afterAll(() => rmSync(directory, { recursive: true }));
 const line = `${'x'.repeat(64 * 1024)}\n`;
 
 test.each(['many.jsonl', 'many.jsonl.gz'])(
-  '%s takes any number of lines without a warning of Node',
+  '%s accepts any number of lines without a Node.js warning',
   async (name) => {
     const warnings: string[] = [];
     const warned = (warning: Error): void => void warnings.push(warning.message);

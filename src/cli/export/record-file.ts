@@ -1,4 +1,4 @@
-/** Where exported lines go: standard output, or a file, compressed if its name ends in `.gz`. */
+/** The destination of an export: standard output or a file, which is compressed if its name ends in `.gz`. */
 
 import { createWriteStream } from 'node:fs';
 import { open, stat, truncate } from 'node:fs/promises';
@@ -7,9 +7,9 @@ import { createGzip } from 'node:zlib';
 import { printData, type Terminal, UsageError } from '../output/terminal.ts';
 
 export interface LineOutput {
-  /** Resolves when more may be written. */
+  /** Resolves when the output can accept more. */
   write(lines: string): Promise<void>;
-  /** Resolves with the size of the file once all is on the disk. 0: it is no file. */
+  /** Resolves with the file's size once it is fsynced, or with 0 for standard output. */
   close(): Promise<number>;
 }
 
@@ -23,10 +23,10 @@ export function standardOutput(terminal: Terminal): LineOutput {
   };
 }
 
-/** Compressing more would take longer than exporting. */
+/** At a higher level, compression would take longer than the export. */
 const compression = { level: 1 };
 
-/** `keepBytes`: go on behind so many bytes of the file. `undefined`: it must not exist. Throws UsageError. */
+/** Truncates the file to `keepBytes` and appends to it. Without `keepBytes`, the file must not exist. Throws UsageError. */
 export async function fileOutput(path: string, keepBytes: number | undefined): Promise<LineOutput> {
   try {
     if (keepBytes === undefined) await (await open(path, 'wx')).close();
@@ -35,11 +35,11 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === undefined) throw error;
     const problem =
-      code === 'EEXIST' ? 'exists already: choose another name' : `cannot be written: ${message}`;
+      code === 'EEXIST' ? 'already exists: choose another name' : `cannot be written: ${message}`;
     throw new UsageError(`${path} ${problem}`, { cause: error });
   }
   const file = createWriteStream(path, { flags: 'a', flush: true });
-  // Parts of a compressed file that follow each other are one file to gzip.
+  // gzip treats concatenated streams as one file.
   const input = path.endsWith('.gz') ? createGzip(compression) : file;
   if (input !== file) input.pipe(file);
   let failure: Error | undefined;
@@ -47,7 +47,7 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
     failure = error;
     input.destroy();
   });
-  /** Called when more may be written, or never will be. */
+  /** Called when the stream drains or closes. */
   let goOn = (): void => {};
   input.on('drain', () => goOn()).on('close', () => goOn());
   const check = (): void => {
@@ -75,6 +75,6 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
 async function cutTo(path: string, bytes: number): Promise<void> {
   const { size } = await stat(path);
   if (size < bytes)
-    throw new UsageError(`${path} has ${size} bytes, and the export had written ${bytes}: begin anew`);
+    throw new UsageError(`${path} has ${size} bytes, but the export had written ${bytes}: start the export over`);
   await truncate(path, bytes);
 }

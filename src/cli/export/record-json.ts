@@ -1,7 +1,6 @@
 /**
- * Records in protobuf's JSON form (https://protobuf.dev/programming-guides/json/), made from the descriptors that nodes answer
- * reflection with. So a new field is in the file as soon as it is in the proto file. A field that this release does not know is
- * refused rather than lost.
+ * Converts records to and from ProtoJSON (https://protobuf.dev/programming-guides/json/). It uses the gRPC reflection descriptors,
+ * so a new proto field is exported automatically. An unknown field is rejected instead of being silently dropped.
  */
 
 import {
@@ -25,16 +24,16 @@ type JsonRecord = Message & {
   readonly versions: readonly (Message & { readonly version?: Message })[];
 };
 
-/** An encoded `ExportedRecord` as one line. */
+/** Formats an encoded `ExportedRecord` as one line. */
 export function recordLine(bytes: Uint8Array): string {
   const record = fromBinary(schema, bytes) as JsonRecord;
   const parts = [record, ...record.versions, ...record.versions.map(({ version }) => version)];
   if (parts.some((part) => part?.$unknown !== undefined))
-    throw new UsageError('the nodes store more than this release of kindred can export: use theirs');
+    throw new UsageError('the records have fields that this release of kindred cannot export: use the same release as the nodes');
   return toJsonString(schema, record);
 }
 
-/** The encoded record of a line. `bucket`: in place of its own. Throws an Error that says what is wrong with it. */
+/** Encodes a line's record, in `bucket` if that is given. Throws a descriptive Error if the line is invalid. */
 export function recordBytes(line: string, bucket: string | undefined): Uint8Array {
   const record = fromJsonString(schema, line) as JsonRecord;
   if (bucket !== undefined && record.key !== undefined) record.key.bucket = bucket;

@@ -26,19 +26,19 @@ function recordsIn(lines: readonly string[]): readonly string[] {
   return found;
 }
 
-test('files keep their form', () => {
+test('the file format is stable', () => {
   expect(whole[0]).toBe(
     '{"kindredExport":{"format":1,"cluster":"shop","bucket":"carts","begun":"2026-01-31T12:00:00.000Z"}}',
   );
   expect(whole.at(-1)).toBe('{"end":{"records":3,"crc32":"57ee4750"}}');
 });
 
-test('whole exports may follow each other', () => {
+test('accepts concatenated exports', () => {
   expect(recordsIn(whole)).toEqual(records);
   expect(recordsIn([...whole, header, endLine(noRecords), ...whole])).toEqual([...records, ...records]);
 });
 
-test('what is missing or was changed is told', () => {
+test('reports missing and modified records', () => {
   const problem = (lines: readonly string[]): string => {
     try {
       recordsIn(lines);
@@ -49,14 +49,14 @@ test('what is missing or was changed is told', () => {
     return '';
   };
   expect(problem([])).toBe('it is empty');
-  expect(problem(whole.slice(0, -1))).toContain('the export that begins in line 1 has no last line');
-  expect(problem([...whole.slice(0, -1), ...whole])).toContain('has no last line');
-  expect(problem(whole.toSpliced(2, 1))).toBe('line 4 says 3 records, and there are 2');
+  expect(problem(whole.slice(0, -1))).toContain('the export that starts at line 1 has no end marker');
+  expect(problem([...whole.slice(0, -1), ...whole])).toContain('has no end marker');
+  expect(problem(whole.toSpliced(2, 1))).toBe('line 4 declares 3 records, but the export has 2');
   expect(problem(whole.with(2, '{"key":{"key":"Yz=="}}'))).toContain('including spaces and the order');
   expect(problem([header.replace('"format":1', '"format":2')])).toContain('a newer release');
 });
 
-test('lines come with any line ends and encoding, compressed, and in any pieces', async () => {
+test('reads lines with any line ending, encoding, compression and chunking', async () => {
   const read = async (bytes: Buffer, size: number): Promise<readonly string[]> => {
     const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, at) =>
       bytes.subarray(at * size, (at + 1) * size),
@@ -79,7 +79,7 @@ test('lines come with any line ends and encoding, compressed, and in any pieces'
   );
 });
 
-test('a record is a line in the JSON form of protobuf, with nothing lost', () => {
+test('a record round-trips through one line of ProtoJSON', () => {
   const dot = { replica: 2 ** 53 - 3, epoch: 4, counter: 5 };
   const record = ExportedRecord.fromPartial({
     key: { bucket: 'carts', key: Buffer.from([0, 255]) },
@@ -115,5 +115,5 @@ test('a record is a line in the JSON form of protobuf, with nothing lost', () =>
   expect(ExportedRecord.decode(recordBytes(line, 'old')).key?.bucket).toBe('old');
   expect(() => recordBytes('{"kye":{}}', undefined)).toThrow('kye');
   const newer = Buffer.concat([encoded, Buffer.from([0xa2, 6, 1, 7])]);
-  expect(() => recordLine(newer)).toThrow('use theirs');
+  expect(() => recordLine(newer)).toThrow('use the same release as the nodes');
 });

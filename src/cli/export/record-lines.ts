@@ -1,12 +1,13 @@
 /**
- * The lines of exported records:
+ * The export file format:
  *
  *     {"kindredExport":{"format":1,"cluster":"shop-eu","bucket":"carts","begun":"2026-01-31T12:00:00.000Z"}}
  *     {"key":{"bucket":"carts","key":"YWxpY2U="},"clock":{...},"versions":[...]}      one for each key: kindred.v1.ExportedRecord
  *     {"end":{"records":1,"crc32":"1c291ca3"}}
  *
- * The checksum is over all records, each with a line feed behind it. So files may have other line ends, and be cut, compressed and put together
- * again. Several exports may follow each other. Files are kept for years, so none of this may change.
+ * The checksum covers all record lines, each followed by a line feed. A file therefore stays valid if its line endings change, or
+ * if it is split, compressed and reassembled. Exports can be concatenated. Files are kept for years, so this format must not
+ * change.
  */
 
 import { crc32 } from 'node:zlib';
@@ -15,11 +16,10 @@ export interface ExportHeader {
   readonly format: 1;
   readonly cluster: string;
   readonly bucket: string;
-  /** ISO 8601. What was written later may be missing. */
+  /** The start time in ISO 8601. Later writes may be missing from the export. */
   readonly begun: string;
 }
 
-/** How many records there are, and their checksum. */
 export interface RecordSum {
   readonly records: number;
   readonly crc32: number;
@@ -43,7 +43,7 @@ export function crcText(sum: number): string {
   return sum.toString(16).padStart(8, '0');
 }
 
-/** The records of a file are not those that were exported. */
+/** A file's records don't match the records that were exported. */
 export class IncompleteExport extends Error {
   override readonly name = 'IncompleteExport';
 }
@@ -51,15 +51,15 @@ export class IncompleteExport extends Error {
 /** Matches the first and the last line of an export. */
 const framePattern = /^\s*\{\s*"(kindredExport|end)"\s*:/;
 
-/** Follows the lines of a file, and says whether they are whole exports. */
+/** Checks, line by line, that a file consists of complete exports. */
 export class ExportCheck {
   #sum = noRecords;
-  /** The line where an export began that has not ended. 0: there is none. */
+  /** The line where the current unfinished export starts, or 0. */
   #openSince = 0;
   #lines = 0;
   #exports = 0;
 
-  /** Whether the line is a record. Throws IncompleteExport. */
+  /** Returns true if the line is a record. Throws IncompleteExport. */
   next(line: string): boolean {
     this.#lines++;
     const [, kind] = framePattern.exec(line) ?? [];
@@ -81,7 +81,7 @@ export class ExportCheck {
     return false;
   }
 
-  /** Throws IncompleteExport if the last line is missing. */
+  /** Throws IncompleteExport if the trailer is missing. */
   finish(): void {
     this.#requireEnd();
     if (this.#exports === 0) throw new IncompleteExport('it is empty');
@@ -90,7 +90,7 @@ export class ExportCheck {
   #requireEnd(): void {
     if (this.#openSince === 0) return;
     throw new IncompleteExport(
-      `the export that begins in line ${this.#openSince} has no last line, so records may be missing`,
+      `the export that starts at line ${this.#openSince} has no end marker, so records may be missing`,
     );
   }
 
@@ -99,23 +99,22 @@ export class ExportCheck {
     const told = partOf(line, 'end') as { readonly records?: number; readonly crc32?: string } | undefined;
     if (told?.records !== records)
       throw new IncompleteExport(
-        `line ${this.#lines} says ${told?.records} records, and there are ${records}`,
+        `line ${this.#lines} declares ${told?.records} records, but the export has ${records}`,
       );
     if (told.crc32 !== crcText(sum))
       throw new IncompleteExport(
-        `the records before line ${this.#lines} were changed: their checksum differs. The checksum covers the exact text, including spaces and the order of members`,
+        `checksum mismatch: the records before line ${this.#lines} were modified. The checksum covers the exact text, including spaces and the order of members`,
       );
   }
 }
 
-/** A line with a record. */
 export interface RecordLine {
   readonly text: string;
-  /** For messages: `carts.jsonl, line 7`. */
+  /** The location for error messages, such as `carts.jsonl, line 7`. */
   readonly place: string;
 }
 
-/** Throws IncompleteExport behind the last record of an export that is not whole. */
+/** Yields the records. Throws IncompleteExport after the last record of an incomplete export. */
 export async function* recordsOf(
   sources: readonly { readonly name: string; readonly lines: AsyncIterable<string> }[],
   { incomplete = false, skip = 0 }: { readonly incomplete?: boolean; readonly skip?: number } = {},
@@ -137,7 +136,7 @@ function checkHeader(line: string): void {
   const header = partOf(line, 'kindredExport') as Partial<ExportHeader> | undefined;
   if (typeof header?.format !== 'number') throw new IncompleteExport('its header line is corrupt');
   if (header.format !== 1)
-    throw new IncompleteExport(`it has format ${header.format}, which a newer release of kindred reads`);
+    throw new IncompleteExport(`it uses format ${header.format}, which requires a newer release of kindred`);
 }
 
 function partOf(line: string, name: string): unknown {

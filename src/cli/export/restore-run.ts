@@ -1,4 +1,4 @@
-/** Brings a backup into a cluster: the buckets that it lacks, their records, and permissions where there are none. */
+/** Restores a backup: creates missing buckets, imports their records, and restores permissions if the cluster has none. */
 
 import { join } from 'node:path';
 import {
@@ -16,7 +16,7 @@ import { fileLines } from './line-reader.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
 import { IncompleteExport, type RecordLine, recordsOf } from './record-lines.ts';
 
-/** Why the backup cannot be used, one sentence for each file. */
+/** Verifies a backup's files. Returns one message for each invalid file. */
 export async function backupProblems(
   directory: string,
   buckets: readonly BackupBucket[],
@@ -31,7 +31,7 @@ export async function backupProblems(
   return problems;
 }
 
-/** What `names` of the backup need in this cluster. `into`: the name of the only one there. Changes nothing. Throws CallFailure. */
+/** Plans the restore of the named buckets without changing anything. `into` renames a single bucket. Throws CallFailure. */
 export async function planBuckets(
   client: ClusterClient,
   { configuration }: BackupManifest,
@@ -71,7 +71,7 @@ export async function advanceRevisions(
   }
 }
 
-/** An import of the bucket's files, which has not begun. */
+/** Prepares the import of a bucket's files, without starting it. */
 export function bucketImport(
   client: ClusterClient,
   directory: string,
@@ -97,8 +97,8 @@ export function bucketImport(
 }
 
 /**
- * Gives a cluster without permissions the roles, identities and quotas of the backup. `kept`: it has its own, or the backup has none. `refused`: the
- * caller may neither see nor change them. Throws CallFailure.
+ * Restores the backup's roles, identities and quotas. Returns `kept` if the cluster has its own or the backup has none, and
+ * `refused` if the caller lacks permission. Throws CallFailure.
  */
 export async function restoreAccess(
   client: ClusterClient,

@@ -1,4 +1,4 @@
-/** How long exports and imports keep trying while nothing succeeds. */
+/** Limits how long exports and imports keep retrying without making progress. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Backoff } from '../../env/backoff.ts';
@@ -17,12 +17,14 @@ const passing: ReadonlySet<string> = new Set([
 ]);
 const lasting: ReadonlySet<string> = new Set(['TOO_LARGE', 'DISK_FULL']);
 
-/** Whether it may help to try again. */
+/** Returns true if a retry may succeed. */
 export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
-/** Whether a bucket is unknown only because the node's cluster map is older than `mapNumber`, as happens after a restart. */
+/**
+ * Returns true if a bucket is unknown only because the node's cluster map is older than `mapNumber`, as happens after a restart.
+ */
 export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
   return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
 }
@@ -36,13 +38,13 @@ export class RetryBudget {
     this.#signal = signal;
   }
 
-  /** Something has been done. */
+  /** Resets the budget after progress. */
   renew(): void {
     this.#sinceMs = performance.now();
     this.#backoff.reset();
   }
 
-  /** Waits a little, or throws the failure if nothing has been done for too long. */
+  /** Backs off, or throws the failure if there has been no progress for too long. */
   async pause(failure: CallFailure): Promise<void> {
     if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
     const waitMs = Math.max(this.#backoff.next(), failure.retryAfterMs ?? 0);

@@ -68,7 +68,7 @@ const run = (input: string): ReturnType<typeof runCommandLine> =>
 const rows = (count: number): string =>
   `key,value\n${Array.from({ length: count }, (_, n) => `k${n},v\n`).join('')}`;
 
-test('without a request ID, a retry supersedes what a read finds, before the next row of its key', async () => {
+test('without a request ID, a retry reads the key and supersedes the first attempt before the next row', async () => {
   onPut = dieOnce;
   const { code, err } = await run('key,value\na,1\na,2\n');
   expect([code, err]).toEqual([0, expect.not.stringContaining('siblings')]);
@@ -85,7 +85,7 @@ test('a retry that could not read every replica is reported', async () => {
   expect((await run(rows(1))).err).toContain('1 row had to be retried without a read from all replicas');
 });
 
-test('where another replica may coordinate the retry, both attempts carry the same request ID', async () => {
+test('if another replica may coordinate the retry, both attempts carry the same request ID', async () => {
   onPut = dieOnce;
   nodes = 4;
   expect((await run(rows(1))).code).toBe(0);

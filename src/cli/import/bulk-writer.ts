@@ -30,8 +30,8 @@ export interface WriteTarget {
   /** For entries that have no expiration time of their own. */
   readonly ttlMs: number | undefined;
   /**
-   * Whether every write carries a request ID. Without one, a write whose outcome is unknown is retried by reading the key first,
-   * so that the retry supersedes the first attempt.
+   * True if every write carries a request ID. Without one, a write whose outcome is unknown is retried by reading the key first, so
+   * that the retry supersedes the first attempt.
    */
   readonly hasRequestIds: boolean;
   /** A cluster map version that includes the bucket. */
@@ -52,16 +52,15 @@ interface Write {
   /** The next entry with the same key. */
   next: Write | undefined;
   requestId: Uint8Array | undefined;
-  /** Whether an earlier attempt may have been applied. */
   isInDoubt: boolean;
-  /** From the read that precedes a retry without a request ID. */
+  /** The context from the read that precedes a retry without a request ID. */
   context: Uint8Array | undefined;
   isReading: boolean;
 }
 
 /** Twice what a node processes at once, so that it never waits for the next message. */
 const sentMax = 2048;
-/** Unfinished writes, sent or not. This is also the size of the blocks that are sorted. */
+/** The maximum number of unfinished writes, sent or not. This is also the size of a sorted block. */
 const openMax = 32 * 1024;
 const openBytesMax = 16 * 1024 * 1024;
 const messageOperationsMax = 512;
@@ -90,7 +89,7 @@ class Change {
 }
 
 export class BulkWriter {
-  /** Writes that were retried without a request ID, and whose first attempt may be on a replica that couldn't be read. */
+  /** The number of writes retried without a request ID whose first attempt may be on a replica that couldn't be read. */
   possibleSiblings = 0;
   readonly #client: ClusterClient;
   readonly #target: WriteTarget;
@@ -126,7 +125,7 @@ export class BulkWriter {
     return this.#open >= openMax || this.#openBytes >= openBytesMax;
   }
 
-  /** Whether an unfinished write may have been applied. */
+  /** True if an unfinished write may have been applied. */
   get hasUnknown(): boolean {
     return this.#inDoubt > 0;
   }
@@ -139,7 +138,8 @@ export class BulkWriter {
     const write: Write = {
       entry,
       name,
-      // Resuming rewrites the rows of an unfinished block, which would add siblings twice. So these stay in file order.
+      // A resumed import rewrites the rows of an unfinished block, which would duplicate siblings. So sibling writes stay in file
+      // order.
       position: blind === BlindWrite.BLIND_WRITE_ADD_SIBLING ? 0 : tokenOf(hash, recordKey).high,
       onEnd,
       next: undefined,
@@ -276,7 +276,7 @@ export class BulkWriter {
     return { $case: 'put', value };
   }
 
-  /** Returns the failure of a write that hasn't ended. */
+  /** Handles a result. Returns the failure if the write is still unfinished. */
   #handle(write: Write, { status, result }: OperationResult, endpoint: string): CallFailure | undefined {
     if (status === undefined || status.code === 0) {
       if (result?.$case === 'get')
@@ -325,7 +325,7 @@ export class BulkWriter {
 
 const defaultOptions = WriteOptions.create();
 
-/** Whether other keys can still be written. A full bucket, by contrast, rejects all of them. */
+/** Returns true if the failure is specific to one key. A full bucket, by contrast, rejects all keys. */
 function concernsOneKey({ reason, detail }: CallFailure): boolean {
   if (reason === 'TOO_LARGE') return detail !== undefined && detail.field !== '';
   return ['INVALID_REQUEST', 'TYPE_MISMATCH', 'TOO_MANY_SIBLINGS', 'REQUEST_FORGOTTEN'].includes(reason);

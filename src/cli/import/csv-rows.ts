@@ -6,11 +6,11 @@ import { type Input, lineBreakOf } from './input-text.ts';
 import { type BadRow, type Field, findName, type Note, namesText, type Row, rowLengthMax } from './row.ts';
 
 export interface CsvOptions {
-  /** Default: detected. */
+  /** Detected by default. */
   readonly delimiter: string | undefined;
   /** The line with the column names, or 0 if there is none. Default: the first line that has a key column. */
   readonly headerLine: number | undefined;
-  /** Whether double quotes enclose cells. If not, they are ordinary characters. */
+  /** If false, double quotes are ordinary characters. */
   readonly hasQuotes: boolean;
   /** The header has at least one of these columns. */
   readonly keyNames: readonly string[];
@@ -80,7 +80,6 @@ class CellSplitter {
   }
 }
 
-/** The column names of a file, shared by its rows. */
 class Columns {
   readonly names: string[] = [];
   readonly indexes = new Map<string, number>();
@@ -137,7 +136,7 @@ class CsvRow implements Row {
   }
 }
 
-/** `usual`: the delimiter that the format suggests. Throws UsageError if the header can't be found. */
+/** `usual` is the format's default delimiter. Throws UsageError if the header can't be found. */
 export async function* csvRows(
   input: Input,
   options: CsvOptions,

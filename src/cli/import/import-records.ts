@@ -1,4 +1,4 @@
-/** `kindred import` for the full records that `kindred export` writes. They are merged into what the cluster holds. */
+/** `kindred import` for the full records that `kindred export` writes. They are merged with the cluster's existing records. */
 
 import { Readable } from 'node:stream';
 import { grouped } from '../../core/coordinator/failure.ts';
@@ -14,7 +14,9 @@ import type { CommandRun } from '../run-command.ts';
 import type { Input } from './input-text.ts';
 import type { ImportFlags } from './row-options.ts';
 
-/** Returns the exit code. `piped`: standard input, if format detection has started to read it. Throws UsageError and CallFailure. */
+/**
+ * Returns the exit code. `piped` is standard input, if format detection has started to read it. Throws UsageError and CallFailure.
+ */
 export async function importRecords(
   run: CommandRun<ImportFlags>,
   files: readonly string[],
@@ -22,7 +24,7 @@ export async function importRecords(
 ): Promise<number> {
   const { client, flags, terminal } = run;
   const { incomplete = false, skip = 0, bucket } = flags;
-  // Before anything is sent. What comes through a pipe can be checked only on its way.
+  // Validate files before sending anything. Piped input can only be validated as it is imported.
   if (!incomplete) for (const file of files) await checkFile(file);
   const stdinLines = () =>
     linesOf(piped === undefined ? terminal.stdin : Readable.from(piped.chunks), 'standard input');
@@ -46,7 +48,7 @@ export async function importRecords(
     await importRun.run();
   } catch (error) {
     if (!(error instanceof IncompleteExport)) {
-      // Resuming skips the records that were rejected, so they must be named now. With --json, the error document names them.
+      // Resuming skips rejected records, so they must be reported now. With --json, the error document lists them.
       tellTotals(run, totals);
       tellResume(run, totals, files);
       throw error;
@@ -54,13 +56,13 @@ export async function importRecords(
     problem = error.message;
   }
   run.print({ ...totals, problem }, () => tellTotals(run, totals));
-  if (problem !== null) run.note(`the export is not whole: ${problem}`);
+  if (problem !== null) run.note(`the export is incomplete: ${problem}`);
   if (interrupted.aborted) tellResume(run, totals, files);
   const isWhole = problem === null && totals.failed === 0 && !interrupted.aborted;
   return isWhole ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** A dry run: decodes every record, and sends nothing. */
+/** Decodes every record without sending anything, for a dry run. */
 async function checkRecords(run: CommandRun, records: AsyncIterable<RecordLine>): Promise<number> {
   const totals = { dryRun: true, records: 0, failed: 0, failures: [] as string[] };
   try {
@@ -76,7 +78,7 @@ async function checkRecords(run: CommandRun, records: AsyncIterable<RecordLine>)
     }
   } catch (error) {
     if (!(error instanceof IncompleteExport)) throw error;
-    throw new UsageError(`the export is not whole: ${error.message}`);
+    throw new UsageError(`the export is incomplete: ${error.message}`);
   }
   run.print(totals, () => run.note(`dry run: would import ${recordsText(totals.records)}`));
   return totals.failed === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
@@ -87,7 +89,7 @@ async function checkFile(file: string): Promise<void> {
     for await (const _ of recordsOf([{ name: file, lines: fileLines(file) }]));
   } catch (error) {
     if (!(error instanceof IncompleteExport)) throw error;
-    throw new UsageError(`${file} is not whole: ${error.message}. To take it as it is: --incomplete`);
+    throw new UsageError(`${file} is incomplete: ${error.message}. To import it anyway, use --incomplete`);
   }
 }
 
@@ -101,9 +103,9 @@ function tellResume(run: CommandRun<ImportFlags>, { done }: ImportTotals, files:
 }
 
 function tellTotals(run: CommandRun, { merged, contained, kept, failed, failures }: ImportTotals): void {
-  run.note(`imported ${recordsText(merged)}, already there: ${grouped(contained)}`);
+  run.note(`imported ${recordsText(merged)} (${grouped(contained)} already present)`);
   if (kept > 0)
-    run.note(`${grouped(kept)} keys of linearizable buckets have another value by now, which stays`);
+    run.note(`skipped ${grouped(kept)} linearizable keys that already have a different value`);
   for (const failure of failures) run.note(failure);
-  if (failed > 0) run.note(`not imported: ${recordsText(failed)}. The first of them are above`);
+  if (failed > 0) run.note(`failed to import ${recordsText(failed)}. The first failures are listed above`);
 }

@@ -1,4 +1,4 @@
-/** `kindred import` for rows of CSV, JSON and similar files: sets up the run, and reports on it. */
+/** `kindred import` for rows of CSV, JSON and similar files. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
@@ -142,7 +142,7 @@ async function readAll(
   }
 }
 
-/** The failure of one write says nothing about the rows before it, so it must not claim that nothing was written. */
+/** Adjusts a failure's outcome. One failed write must not suggest that the earlier rows weren't written. */
 function withOutcome(failure: CallFailure, hasUnknown: boolean): CallFailure {
   const outcome = hasUnknown ? 'unknown' : 'not-a-write';
   return new CallFailure({ ...failure, message: failure.message, outcome }, { cause: failure });

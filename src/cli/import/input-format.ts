@@ -25,7 +25,7 @@ export interface ReadOptions extends CsvOptions {
   readonly rowsFrom: string | undefined;
 }
 
-/** Whether the text is a file of `kindred export` with full records, or a part of one. */
+/** Returns true if the text is all or part of a `kindred export` file with full records. */
 export function isKindredExport(head: string): boolean {
   return /^\s*\{\s*("kindredExport"\s*:|"end"\s*:\s*\{\s*"(records|crc32)"|"key"\s*:\s*\{\s*"(bucket|key|group)"|"clock"\s*:\s*\{\s*"entries")/.test(
     head,
@@ -84,7 +84,7 @@ function formatOfOneObject(
   return 'json';
 }
 
-/** The members that start within the sample. The last value may be cut off. */
+/** Returns the members that start within the sample. The last value may be truncated. */
 function leadingMembers(head: string): Map<string, string> {
   const members = new Map<string, string>();
   const member = /\s*[{,]\s*"([^"\\]*(?:\\.[^"\\]*)*)"\s*:\s*/y;
@@ -143,7 +143,7 @@ function wrappedRows(input: Input, field: string): RowBatches {
   return jsonDocuments(input, { kind: 'wrapped', field, onOthers }, jsonRow);
 }
 
-/** The output of `aws dynamodb scan` or `query`. */
+/** Reads the output of `aws dynamodb scan` or `query`. */
 function scannedItems(input: Input, note: Note): RowBatches {
   const onOthers = (others: ReadonlyMap<string, string>, hasRows: boolean): void => {
     if (!hasRows)
@@ -156,7 +156,7 @@ function scannedItems(input: Input, note: Note): RowBatches {
   );
 }
 
-/** The output of `etcdctl get -w json`, in which keys and values are base64, and empty values are omitted. */
+/** Reads the output of `etcdctl get -w json`, in which keys and values are base64, and empty values are omitted. */
 function etcdRows(input: Input, note: Note): RowBatches {
   const seen = { keys: 0, values: 0, leases: 0 };
   const onOthers = (others: ReadonlyMap<string, string>): void => {

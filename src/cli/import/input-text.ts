@@ -11,9 +11,8 @@ import { UsageError } from '../output/terminal.ts';
 export interface Input {
   /** The path, or "standard input". */
   readonly name: string;
-  /** The beginning of the text. */
   readonly head: string;
-  /** Whether `head` is the entire text. */
+  /** True if `head` is the entire text. */
   readonly isComplete: boolean;
   /** The entire text, including `head`. It can be iterated once, and throws UsageError. */
   readonly chunks: AsyncIterable<string>;
@@ -24,11 +23,11 @@ export interface Input {
 
 /** Format detection sees at least this many characters. */
 const headLength = 64 * 1024;
-/** It sees up to this many while the first line continues, to tell a long row from a document on one line. */
+/** The sample grows to this size while the first line continues, to distinguish a long row from a one-line document. */
 const longHeadLength = 4 * 1024 * 1024;
 const signatureBytes = 8;
 
-/** Files that people mistake for text, by their first bytes in Latin-1. */
+/** The magic numbers, in Latin-1, of files that are often mistaken for text. */
 const signatures: readonly (readonly [string, string])[] = [
   ['PK\x03\x04', 'is an Excel workbook or a ZIP archive. Save it as "CSV UTF-8", or unzip it'],
   ['\xd0\xcf\x11\xe0', 'is an Excel workbook. Save it as "CSV UTF-8"'],
@@ -49,7 +48,6 @@ export async function openFile(path: string, encoding: string | undefined): Prom
   return { ...input, fraction: () => (size > 0 ? Math.min(1, stream.bytesRead / size) : undefined) };
 }
 
-/** Like {@link openFile}, for a pipe. */
 export async function openStream(
   stream: Readable,
   name: string,
@@ -136,7 +134,7 @@ export function countLineBreaks(text: string): number {
   return count;
 }
 
-/** The character that ends the lines of a text: a line feed (also for CRLF), or the carriage return of classic Mac OS. */
+/** Returns the line terminator: a line feed (also for CRLF), or the carriage return of classic Mac OS. */
 export function lineBreakOf(head: string): '\n' | '\r' {
   // Excel for Mac ends rows with CR, but writes LF inside quoted cells.
   return /^[^\n]*\r[^\r\n]/.test(head) && !/^[^\n]*\r\n/.test(head) ? '\r' : '\n';

@@ -59,7 +59,7 @@ function parsed(text: string, line: number, makeRow: RowMaker): Row | BadRow {
   return makeRow(json, line);
 }
 
-/** One row per line. A malformed line doesn't affect the lines after it. */
+/** Reads one row per line. A malformed line doesn't affect the lines after it. */
 export async function* jsonLines(input: Input, makeRow: RowMaker): RowBatches {
   const lineBreak = lineBreakOf(input.head);
   let line = 0;
@@ -81,9 +81,8 @@ export async function* jsonLines(input: Input, makeRow: RowMaker): RowBatches {
   yield rowsOf([rest]);
 }
 
-/** Where the rows of a JSON document are. */
 export type JsonShape =
-  /** Values that follow each other, each on any number of lines, as jq prints them. */
+  /** Concatenated values that may span several lines, as jq prints them. */
   | { readonly kind: 'sequence' }
   | { readonly kind: 'array' }
   /** Each member is a row, and its name is the key. */

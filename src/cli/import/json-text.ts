@@ -1,6 +1,6 @@
 /**
  * Finds where JSON values start and end, so that a document of any size can be processed one value at a time. JSON.parse validates
- * each value, but what is stored is always the source text. Parsing and serializing it would round large numbers.
+ * each value, but the import always stores the source text, because parsing and serializing would round large numbers.
  */
 
 import { UsageError } from '../output/terminal.ts';
@@ -25,7 +25,7 @@ function stringEnd(text: string, start: number): number {
   return -1;
 }
 
-/** The index after the value that starts at `start`, or -1 if the text ends first. */
+/** Returns the index after the value that starts at `start`, or -1 if the text ends first. */
 export function valueEnd(text: string, start: number): number {
   const first = text[start];
   if (first === '"') return stringEnd(text, start);
@@ -47,7 +47,7 @@ export function compact(text: string): string {
   return /\s/.test(text) ? text.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/gs, '$1') : text;
 }
 
-/** The members of a compact object, as source text. The elements of an array are named 1, 2 and so on. */
+/** Returns the members of a compact object as source text. The elements of an array are named 1, 2 and so on. */
 export function membersOf(json: string): Map<string, string> {
   const members = new Map<string, string>();
   const isObject = json[0] === '{';
@@ -68,7 +68,6 @@ function stringOf(json: string): string {
   return json.includes('\\') ? (JSON.parse(json) as string) : json.slice(1, -1);
 }
 
-/** A compact value as a field. */
 export function fieldOf(json: string): Field {
   if (json[0] === '"') return { text: stringOf(json), type: 'string' };
   return {
@@ -85,7 +84,6 @@ export class JsonReader {
   #at = 0;
   /** The line of the next character. */
   line = 1;
-  /** Counts the chunks that have been read. */
   chunksRead = 0;
 
   constructor({ name, chunks }: Pick<Input, 'name' | 'chunks'>) {
@@ -163,7 +161,7 @@ export class JsonReader {
     return text;
   }
 
-  /** Doubles the unconsumed text, so that scanning a long value again and again takes linear time. */
+  /** Doubles the unconsumed text, so that rescanning a long value takes linear time overall. */
   async #readMore(): Promise<boolean> {
     const left = this.#text.length - this.#at;
     if (left > rowLengthMax)

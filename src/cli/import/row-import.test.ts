@@ -1,4 +1,4 @@
-/** What each input format turns into, without a cluster. */
+/** Tests the parsing of each input format, without a cluster. */
 
 import { Readable } from 'node:stream';
 import { gzipSync } from 'node:zlib';
@@ -16,7 +16,7 @@ type Options = MappingOptions &
     readonly chunkBytes?: number;
   };
 
-/** The entries as `key=value`, and the bad rows and notes as they are reported. */
+/** Returns the entries as `key=value`, along with the reported bad rows and notes. */
 async function read(
   content: string | Buffer,
   options: Options = {},
@@ -129,7 +129,7 @@ test('JSON Lines are recognized although the first line is long', async () => {
   expect(notes).toEqual([expect.stringContaining('JSON Lines; the key is "id"')]);
 });
 
-test('a row of totals is pointed out', async () => {
+test('warns about a row of totals', async () => {
   expect((await read('id,n\na,1\nTotal,1\n')).notes.at(-1)).toContain('line 3 looks like a row of totals');
 });
 

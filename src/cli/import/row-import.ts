@@ -18,11 +18,11 @@ import { type Entry, keyText, type MappingOptions, RowMapping } from './row-mapp
 import { SeenKeys } from './seen-keys.ts';
 
 export interface RowTotals {
-  /** Rows that were written. In a dry run: rows that would be sent. */
+  /** Rows that were written, or that a dry run would send. */
   imported: number;
   /** Rows whose key already had a value that wasn't replaced. */
   kept: number;
-  /** Rows whose key an earlier row had. */
+  /** Rows that repeat the key of an earlier row. */
   duplicates: number;
   failed: number;
   /** How many rows from the start of the input need no further work, including skipped and failed ones. */
@@ -35,7 +35,6 @@ export interface RowImportOptions {
   readonly mapping: MappingOptions;
   readonly valueBytesMax: number;
   readonly skip: number;
-  /** Stops reading. */
   readonly signal: AbortSignal;
   readonly note: Note;
   /** Receives `file, line 7: problem`. */
@@ -47,7 +46,7 @@ export interface RowImportOptions {
 
 export class RowImport {
   readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
-  /** Where the first duplicate is. */
+  /** The location of the first duplicate. */
   firstDuplicate: string | undefined;
   readonly seen: SeenKeys = new SeenKeys();
   readonly #writer: BulkWriter | undefined;
@@ -63,7 +62,6 @@ export class RowImport {
     this.#options = options;
   }
 
-  /** Updates `totals.done`. */
   updateDone(): void {
     const [firstOpen = this.#rows] = this.#open;
     this.totals.done = Math.max(firstOpen, Math.min(this.#options.skip, this.#rows));
@@ -90,7 +88,7 @@ export class RowImport {
         }
         if (!('problem' in row) && mapping === undefined) {
           mapping = new RowMapping(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
-          // The fields of etcd's entries are fixed, so their names would tell the user nothing.
+          // The fields of etcd's entries are fixed, so there is no point in listing them.
           this.#describe(
             input,
             `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapping.description}`}`,
@@ -143,7 +141,6 @@ export class RowImport {
   }
 }
 
-/** `1 row`, `1,234 rows`. */
 export function rowsText(count: number): string {
   return `${grouped(count)} ${count === 1 ? 'row' : 'rows'}`;
 }

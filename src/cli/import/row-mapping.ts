@@ -15,7 +15,7 @@ export interface MappingOptions {
   readonly contentType?: string;
 }
 
-/** What one row writes. */
+/** The data to write for one row. */
 export interface Entry {
   readonly line: number;
   readonly group: Buffer | undefined;
@@ -23,7 +23,7 @@ export interface Entry {
   readonly data: Buffer;
   readonly contentType: string;
   readonly metadata: Readonly<Record<string, string>> | undefined;
-  /** Milliseconds since 1970. */
+  /** Milliseconds since the Unix epoch. */
   readonly expiresMs: number | undefined;
 }
 
@@ -37,7 +37,7 @@ const placeholder = /\{([^{}]+)\}/;
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
 
-/** The field names by which a header or a row is recognized. Throws UsageError. */
+/** Returns the field names that identify a header or a row. Throws UsageError. */
 export function keyNamesOf({ keyField, keyTemplate }: MappingOptions): readonly string[] {
   if (keyTemplate === undefined) return keyField === undefined ? usualKeys : [keyField];
   const name = placeholder.exec(keyTemplate)?.[1];
@@ -56,7 +56,7 @@ export class RowMapping {
   readonly #group: string | undefined;
   /** Undefined if the value is the whole row. */
   readonly #value: string | undefined;
-  /** Whether the rows have only the fields of a plain export, which may vary from row to row. */
+  /** True if the rows have only the fields of a plain export, which may vary from row to row. */
   readonly #isPlain: boolean;
   readonly #contentType: string | undefined;
   readonly #valueBytesMax: number;
@@ -235,7 +235,6 @@ function timeOf({ text }: Field): number {
   return timeMs;
 }
 
-/** The key of an entry, for messages. */
 export function keyText({ key }: Entry): string {
   const text = decodeText(key);
   return text === undefined ? `0x${key.toString('hex')}` : JSON.stringify(text);

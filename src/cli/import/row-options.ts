@@ -65,7 +65,7 @@ export function addRowOptions(command: Command): Command {
   return command;
 }
 
-/** The row options that were given, as command-line arguments. */
+/** Returns the row options that were set, as command-line arguments. */
 export function rowArguments(flags: ImportFlags): readonly string[] {
   return rowOptions().flatMap((option) => {
     const value = flags[option.attributeName() as keyof ImportFlags];

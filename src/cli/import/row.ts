@@ -1,6 +1,3 @@
-/** What the readers of all input formats produce. */
-
-/** One field of a row. */
 export interface Field {
   /** The content of a string or a CSV cell, or the source text of any other JSON value. */
   readonly text: string;
@@ -10,17 +7,16 @@ export interface Field {
 
 /** A CSV row, a JSON object, or an entry of an etcd or DynamoDB export. */
 export interface Row {
-  /** The line where the row starts, from 1. */
+  /** The 1-based line where the row starts. */
   readonly line: number;
   /** The member name, if the row is a member of one large JSON object. */
   readonly name?: string;
   fieldNames(): readonly string[];
   field(name: string): Field | undefined;
-  /** The entire row as one value. */
   whole(): Field;
 }
 
-/** A row that can't be imported. The rows after it can. */
+/** A row that can't be imported. It doesn't affect later rows. */
 export interface BadRow {
   readonly line: number;
   readonly problem: string;
@@ -32,7 +28,7 @@ export type RowBatches = AsyncIterable<readonly (Row | BadRow)[]>;
 /** Reports something that the user should know but that doesn't prevent the import. */
 export type Note = (text: string) => void;
 
-/** The longest row, in characters. The limit stops a missing quote or bracket from pulling the whole file into memory. */
+/** The maximum row length in characters. It stops a missing quote or bracket from pulling the whole file into memory. */
 export const rowLengthMax: number = 16 * 1024 * 1024;
 
 /** Finds a field name. An exact match wins over one that differs in case or surrounding spaces. */
@@ -42,7 +38,7 @@ export function findName(names: readonly string[], wanted: string): string | und
   return names.find((name) => name.trim().toLowerCase() === folded);
 }
 
-/** `"id", "name"`, for messages. */
+/** Formats names for a message, such as `"id", "name"`. */
 export function namesText(names: readonly string[]): string {
   const shown = names.slice(0, 12).map((name) => JSON.stringify(name.slice(0, 40)));
   return [...shown, ...(names.length > shown.length ? ['...'] : [])].join(', ');

@@ -1,7 +1,7 @@
 /** Detects rows that repeat a key, in a fixed amount of memory. A repeated key usually means that the wrong column was chosen. */
 
 const slots = 2 ** 21;
-/** Later keys are compared with these, but aren't remembered. */
+/** Keys beyond this limit are checked but not remembered. */
 export const SEEN_KEYS_MAX = 1_500_000;
 
 /** A hash table of 64-bit fingerprints with linear probing. It takes 16 MiB, and only affects what is reported. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { WriteQueue } from './write-queue.ts';
 
-test('writes leave in sorted blocks, and retries go first', () => {
+test('returns writes in sorted blocks, with retries first', () => {
   const queue = new WriteQueue<{ position: number }>();
   for (const position of [7, 2 ** 32 - 1, 0, 7]) queue.add({ position });
   expect(queue.take()).toEqual({ position: 0 });

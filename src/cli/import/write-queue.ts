@@ -1,6 +1,6 @@
 /**
- * The writes that an import has yet to send. They leave in blocks, each sorted by position on the ring. Nodes store keys in that
- * order, so consecutive writes touch the same parts of their memtables and Merkle trees, which saves CPU time.
+ * An import's unsent writes. They are sent in blocks, each sorted by ring position. Nodes store keys in that order, so consecutive
+ * writes touch the same parts of their memtables and Merkle trees, which saves CPU time.
  */
 
 export class WriteQueue<Write extends { readonly position: number }> {

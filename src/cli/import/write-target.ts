@@ -1,4 +1,4 @@
-/** Asks the cluster about the target bucket, and decides how an import writes to it. */
+/** Looks up the target bucket, and decides how an import writes to it. */
 
 import { loadHash64 } from '../../env/xxhash.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
@@ -9,7 +9,7 @@ import type { WriteTarget } from './bulk-writer.ts';
 
 export interface TargetOptions {
   readonly bucket: string;
-  /** What happens to a key that already has a value. Default: the bucket's `blind_write` setting. */
+  /** How to handle a key that already has a value. Defaults to the bucket's `blind_write` setting. */
   readonly existing: 'overwrite' | 'keep' | undefined;
   readonly ttlMs: number | undefined;
 }

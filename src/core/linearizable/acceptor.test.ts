@@ -14,7 +14,7 @@ const write = (round: number, counter: number, mends = 0): OwnerCall => ({
   mends,
 });
 
-test('a call of a lower round than the promised one changes nothing', () => {
+test('rejects a call with a ballot below the promise and changes nothing', () => {
   const calls: OwnerCall[] = [
     { kind: 'read', round: 4 },
     write(4, 9),
@@ -27,18 +27,18 @@ test('a call of a lower round than the promised one changes nothing', () => {
   }
 });
 
-test('a reader without a round is shown the record, and promised nothing', () => {
+test('serves a leaderless read without making a promise', () => {
   const decision = handleCall(promise, held, { kind: 'read', round: 0 });
   expect(decision).toEqual({ response: { kind: 'shown' }, promise, change: undefined });
 });
 
-test('a call of a greater round counts as promised', () => {
+test('treats a call with a higher ballot as a promise', () => {
   for (const call of [write(6, 1), { kind: 'read', round: 6 } as const]) {
     expect(handleCall(promise, held, call).promise).toEqual({ round: 6, leader: undefined, floor: 10 });
   }
 });
 
-test('the greater stamp stays', () => {
+test('keeps the record with the higher version number', () => {
   expect(handleCall(noPromise, absent, write(4, 7)).change).toBe('store');
   expect(handleCall(noPromise, held, write(4, 8)).change).toBe('store');
   expect(handleCall(noPromise, held, write(4, 7)).change).toBeUndefined();
@@ -46,7 +46,7 @@ test('the greater stamp stays', () => {
   expect(handleCall(noPromise, held, write(4, 6)).change).toBeUndefined();
 });
 
-test('a copy obeys the promise and raises none', () => {
+test('a copy respects the promise but does not raise it', () => {
   const copy = (round: number, roundsFrom = 0): OwnerCall => ({
     ...{ kind: 'copy', stamp: stampOf(round, 1), roundsFrom },
   });
@@ -57,7 +57,7 @@ test('a copy obeys the promise and raises none', () => {
     change: 'store',
   });
   expect(handleCall(promise, corrupt, copy(8)).response).toEqual(corrupt);
-  // All leaders up to round 5 are gone.
+  // No leader with a ballot up to 5 is left.
   expect(handleCall(promise, absent, copy(4, 5))).toEqual({
     response: { kind: 'done' },
     promise,
@@ -66,31 +66,31 @@ test('a copy obeys the promise and raises none', () => {
   expect(handleCall(promise, absent, copy(4, 4)).response.kind).toBe('refused');
   const later: HeldRecord = { kind: 'found', stamp: stampOf(8, 1) };
   expect(handleCall(promise, later, copy(7)).change).toBeUndefined();
-  // Its leader has refused all that comes from earlier ones.
+  // The record's leader has superseded all earlier ballots.
   for (const call of [write(7, 2), { kind: 'read', round: 7 } as const])
     expect(handleCall(promise, later, call)).toEqual({
       ...{ response: { kind: 'refused', round: 8 }, promise, change: undefined },
     });
 });
 
-test('a damaged record is replaced only by what was written for it', () => {
+test('replaces a corrupt record only with a write that names the corruption', () => {
   for (const call of [write(5, 1), write(5, 1, 2), { kind: 'read', round: 5 } as const]) {
     expect(handleCall(promise, corrupt, call)).toEqual({ response: corrupt, promise, change: undefined });
   }
   expect(handleCall(promise, corrupt, write(5, 1, 3)).change).toBe('store');
 });
 
-test('a collected deletion leaves its revision behind', () => {
+test('removing a tombstone raises the revision floor', () => {
   const call = { kind: 'remove', round: 5, stamp: stampOf(4, 7), revision: 42 } as const;
   const decision = handleCall(promise, held, call);
   expect(decision.change).toBe('remove');
   expect(decision.promise.floor).toBe(42);
-  // It was written again meanwhile.
+  // The tombstone has been rewritten since.
   const later = handleCall(promise, { kind: 'found', stamp: stampOf(5, 1) }, call);
   expect(later).toEqual({ response: { kind: 'done' }, promise, change: undefined });
 });
 
-test('whatever comes in whatever order, rounds, floors and stamps only grow', () => {
+test('ballots, floors and version numbers never decrease, in any order of calls', () => {
   const stamps = fc.record({
     round: fc.integer({ min: 1, max: 4 }),
     counter: fc.integer({ min: 1, max: 4 }),

@@ -1,10 +1,9 @@
 /**
- * The voting side of Paxos: how an owner of a key answers a leader. One promise covers all keys of a partition, but each key's
- * record is agreed on separately (as in Bizur: Hoch, Ben-Yehuda, Sagi, Vigoder, 2017). So there is no log, and a write takes one
- * round trip.
+ * The Paxos acceptor. One promise covers all keys of a partition, but each key's record is replicated separately, as in Bizur
+ * (Hoch, Ben-Yehuda, Sagi, Vigoder, 2017). There is no log, and a write takes one round trip.
  *
- * The caller must look at what the owner holds and decide here in one step, and must count writes that are still on their way to
- * the disk. It answers only when everything is on stable storage.
+ * The caller must read the acceptor's state and decide in one synchronous step, and must include writes that are still queued for
+ * the disk. It may respond only after everything is on stable storage.
  */
 
 import { type PartitionPromise, withFloor, withRound } from './partition-promise.ts';
@@ -13,48 +12,48 @@ import { roundOf } from './stamp.ts';
 export type HeldRecord =
   | { readonly kind: 'found'; readonly stamp: number }
   | { readonly kind: 'absent' }
-  /** The record failed its checksum. `damage` names this one event for ever, and is not 0. */
+  /** The record failed its checksum. `damage` is a unique, nonzero ID for this instance of corruption. */
   | { readonly kind: 'damaged'; readonly damage: number };
 
 export type OwnerCall =
-  /** Asks what the owner holds. `round`: the leader's round, or 0 for a reader. */
+  /** Reads the acceptor's record. `round` is the leader's ballot, or 0 for a leaderless read. */
   | { readonly kind: 'read'; readonly round: number }
   /**
-   * A leader writes a record with this stamp, which belongs to its round. `mends`: the damage that it knew of before it wrote the
-   * record, or 0.
+   * A leader's write. `stamp` belongs to the leader's ballot. `mends` is the ID of the corruption that the leader knew about before
+   * it wrote the record, or 0.
    */
   | { readonly kind: 'write'; readonly stamp: number; readonly mends: number }
   /**
-   * Another owner sends a copy of a record that it holds. This is a late write of the leader that wrote the record, so a promise
-   * forbids it like any other write. The copy itself promises nothing, because older records of other keys may still have to be
-   * copied. `roundsFrom`: no leader of the rounds up to this one is left (see `roundsFromOf`), so promises made to them forbid
-   * nothing. Otherwise copies that a cluster has lost could never be made again.
+   * A copy of another acceptor's record. It counts as a delayed write from the leader that wrote the record, so a promise rejects
+   * it like any other write. A copy doesn't raise the promise, because older records of other keys may still need to be copied.
+   * Promises up to `roundsFrom` are ignored, because those ballots have no leaders left (see `roundsFromOf`). Otherwise the cluster
+   * could never recreate lost copies.
    */
   | { readonly kind: 'copy'; readonly stamp: number; readonly roundsFrom: number }
-  /** Tells the owner to forget a deletion that all owners have shown. */
+  /** Removes a tombstone that all acceptors have reported. */
   | {
       readonly kind: 'remove';
       readonly round: number;
       readonly stamp: number;
       readonly revision: number;
     }
-  /** Tells the floor of the partition to new owners. */
+  /** Passes the partition's revision floor to new acceptors. */
   | { readonly kind: 'raise-floor'; readonly round: number; readonly floor: number };
 
 export type OwnerResponse =
-  /** The owner has promised `round`, or holds a record of it, and it is greater than the round of the call. */
+  /** The acceptor has promised `round` or holds a record from it, and `round` is greater than the call's ballot. */
   | { readonly kind: 'refused'; readonly round: number }
-  /** The owner cannot say what it held of this key. It still votes for rounds. */
+  /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
   | { readonly kind: 'damaged'; readonly damage: number }
-  /** To a read. The caller adds what is held. */
+  /** The response to a read. The caller adds the record. */
   | { readonly kind: 'shown' }
   | { readonly kind: 'done' };
 
 export interface OwnerDecision {
   readonly response: OwnerResponse;
-  /** The same object as before where it has not changed. Stored no later than `change`. */
+  /** The same object as before if the promise is unchanged. It must be stored no later than `change`. */
   readonly promise: PartitionPromise;
-  /** What becomes of the key's record: that of the call takes its place, or it goes. */
+  /** Whether to replace the key's record with the call's record, or to remove it. */
   readonly change: 'store' | 'remove' | undefined;
 }
 
@@ -69,7 +68,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   if (round < least && !isReader)
     return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
-  // The sender may know less than what was lost, unless it wrote the record after it had heard of the damage.
+  // The sender's record may be older than the lost one, unless the sender wrote it after learning of the corruption.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
     return { response: held, promise, change: undefined };
   switch (call.kind) {
@@ -90,9 +89,9 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   }
 }
 
-/** The smallest round whose calls the owner accepts. */
+/** Returns the lowest ballot that the acceptor accepts for this call. */
 function leastRound({ round }: PartitionPromise, held: HeldRecord, call: OwnerCall): number {
   if (call.kind === 'copy') return round > call.roundsFrom ? round : 0;
-  // A copied record may be of a later round than the promised one. The leader of that round has replaced all leaders before it.
+  // A copied record may come from a higher ballot than the promised one. That ballot's leader has superseded all earlier leaders.
   return held.kind === 'found' ? Math.max(round, roundOf(held.stamp)) : round;
 }

@@ -6,7 +6,7 @@ const markOf = (number: number): RequestMark => ({
   body: number,
 });
 
-test('a request is known by its id, and another one with the same id is told apart', () => {
+test('finds a request by its ID, and detects a different request with the same ID', () => {
   const { requests, forgotten } = withRequest(noRequests, markOf(1), 77, requestsMax);
   expect(forgotten).toBeUndefined();
   expect(findRequest(requests, markOf(1))).toEqual({ kind: 'applied', stamp: 77 });
@@ -14,7 +14,7 @@ test('a request is known by its id, and another one with the same id is told apa
   expect(findRequest(requests, markOf(2))).toEqual({ kind: 'unseen' });
 });
 
-test('the oldest request is forgotten first, and its stamp is told', () => {
+test('evicts the oldest request first and returns its version number', () => {
   let requests = noRequests;
   for (let number = 1; number <= requestsMax; number++) {
     const kept = withRequest(requests, markOf(number), 100 + number, requestsMax);

@@ -1,10 +1,8 @@
 /**
- * The requests that were applied to a key last. They are part of its record, so that every later leader recognises a request that
- * is sent again.
+ * The most recent requests that were applied to a key. They are part of its record, so every later leader can recognize a retry.
  *
- * They stay in the form in which they are stored, oldest first, because most writes only add one. Each has 8 bytes of a hash of
- * the request id, 4 bytes of a checksum of what was asked for, and 8 bytes of the stamp under which it was applied. This form may
- * not change.
+ * The list stays encoded, oldest first, because most writes only append to it. Each entry has an 8-byte hash of the request ID, a
+ * 4-byte checksum of the request body, and the 8-byte version number of the write. This format must not change.
  */
 
 import { ByteReader, ByteWriter, MalformedError } from '../binary.ts';
@@ -12,28 +10,28 @@ import { ByteReader, ByteWriter, MalformedError } from '../binary.ts';
 const idLength = 8;
 const entryLength = 20;
 
-/** So many requests are remembered for each key. */
+/** The number of requests that each key remembers. */
 export const requestsMax = 32;
 
 export const noRequests: Uint8Array = new Uint8Array(0);
 
-/** A request by which a client can recognise its write. */
+/** The fingerprint that identifies a retry of a write. */
 export interface RequestMark {
-  /** 8 bytes of a hash of the id that the client chose. */
+  /** An 8-byte hash of the client's request ID. */
   readonly id: Uint8Array;
-  /** A 32-bit checksum of what is asked for, because a request that is sent again asks for the same. */
+  /** A 32-bit checksum of the request body, which a retry must match. */
   readonly body: number;
 }
 
 export type SeenRequest =
   | { readonly kind: 'applied'; readonly stamp: number }
-  /** Another request had this id. */
+  /** A different request used this ID. */
   | { readonly kind: 'other-body' }
   | { readonly kind: 'unseen' };
 
 const unseen: SeenRequest = { kind: 'unseen' };
 
-/** `body`: left out by those who know the id alone. */
+/** Looks up a request. If `body` is omitted, only the ID has to match. */
 export function findRequest(
   requests: Uint8Array,
   { id, body }: Pick<RequestMark, 'id'> & Partial<RequestMark>,
@@ -49,11 +47,11 @@ export function findRequest(
 
 export interface KeptRequests {
   readonly requests: Uint8Array;
-  /** The stamp of the newest request that was forgotten to make room. `undefined`: none had to be. */
+  /** The version number of the newest request that was evicted, if any. */
   readonly forgotten: number | undefined;
 }
 
-/** `max`: how many to keep, this one included. */
+/** Appends a request, and evicts the oldest entries so that at most `max` remain. */
 export function withRequest(
   requests: Uint8Array,
   { id, body }: RequestMark,
@@ -71,7 +69,7 @@ export function withRequest(
   return { requests: writer.bytes, forgotten: lastForgotten };
 }
 
-/** Reads the requests of a record: a view of what is read. Throws MalformedError. */
+/** Returns a view of the record's request list. Throws MalformedError. */
 export function readRequests(reader: ByteReader): Uint8Array {
   const count = reader.u8();
   if (count > requestsMax) throw new MalformedError(`${count} requests`);

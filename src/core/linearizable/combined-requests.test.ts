@@ -15,7 +15,7 @@ const increment: KeyRequest = {
   joins: true,
 };
 
-/** Many requests for one key. What they wait for is answered by hand. */
+/** Runs many requests on one key. The test supplies the acceptors' responses. */
 class HotKey {
   readonly lead = new Leadership(2, [[1, 2, 3]], { requestsMax: 4 });
   readonly writes: LinearizableRecord[] = [];
@@ -29,7 +29,7 @@ class HotKey {
     this.#goOn(serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }), undefined);
   }
 
-  /** Answers the oldest write, and wakes those that wait for its end. */
+  /** Completes the oldest write and wakes the requests that are waiting for it. */
   respondToWrite(shown: readonly [] | undefined): void {
     const waiting = this.#waiting;
     this.#waiting = [];
@@ -64,7 +64,7 @@ const none: LinearizableRecord = {
 const revisions = ({ served }: HotKey): readonly number[] =>
   served.map((each) => (each.kind === 'written' ? each.revision - stampOf(2, 0) : 0));
 
-test('updates that wait for a write are made in one record, each with a revision of its own', () => {
+test('combines waiting updates into one record, each with its own revision', () => {
   const key = new HotKey();
   for (let count = 0; count < 4; count++) key.begin(increment);
   expect(key.writes).toHaveLength(1);
@@ -76,13 +76,13 @@ test('updates that wait for a write are made in one record, each with a revision
   expect(key.writes).toHaveLength(2);
 });
 
-test('nobody waits when as many have come together as a record remembers', () => {
+test('does not queue more updates than a record can remember', () => {
   const key = new HotKey();
   for (let count = 0; count < 5; count++) key.begin(increment);
   expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 5]);
 });
 
-test('what got no majority is written again for those that were taken along', () => {
+test('rewrites an uncommitted batch on behalf of its requests', () => {
   const key = new HotKey();
   for (let count = 0; count < 3; count++) key.begin(increment);
   key.respondToWrite([]);
@@ -93,7 +93,7 @@ test('what got no majority is written again for those that were taken along', ()
   expect(key.served.at(-1)).toMatchObject({ kind: 'written', revision: stampOf(2, 3) });
 });
 
-test('whoever gives up while it waits has written nothing, unless it was taken along', () => {
+test('a request that times out while waiting has written nothing, unless it was batched', () => {
   const key = new HotKey();
   key.begin(increment);
   key.begin(increment);
@@ -107,7 +107,7 @@ test('whoever gives up while it waits has written nothing, unless it was taken a
   expect(key.served.at(-1)).toEqual({ kind: 'failed', isSent: true });
 });
 
-test('one that cannot be made is told so when its own turn comes', () => {
+test('an update that cannot be applied fails when it runs on its own', () => {
   const key = new HotKey();
   key.begin(increment);
   key.begin(increment);

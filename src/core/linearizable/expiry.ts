@@ -1,18 +1,17 @@
 /**
- * When the value of a linearizable key expires. A lock is such a value, so a wall clock that steps must neither end it early nor
- * keep it alive.
+ * Decides when a linearizable value expires. Locks are such values, so a wall clock jump must neither release a lock early nor keep
+ * it alive.
  *
- * A record's lifetime is `expiresAt - writtenAt`, two readings of one clock at one moment. Each replica measures how long it has
- * stored the record in elapsed time. The client sent its write before any replica stored it, so a replica never overestimates
- * the age of a value.
+ * A record's lifetime is `expiresAt - writtenAt`. Both come from a single reading of one clock. Each replica measures in elapsed
+ * time how long it has stored the record. The client sent its write before any replica stored it, so no replica overestimates the
+ * value's age.
  */
 
 import type { LinearizableRecord } from './linearizable-record.ts';
 
-/** What a leader knows about time while it works on one key. */
 export interface ExpiryClock {
   readonly wallMicros: () => number;
-  /** For how many milliseconds this node has stored the record. */
+  /** Returns how long this node has stored the record. */
   readonly ageMs: (record: LinearizableRecord) => number;
 }
 
@@ -31,7 +30,7 @@ export function expires(record: LinearizableRecord): record is Expiring {
   return record.value !== undefined && record.expiresAt !== undefined;
 }
 
-/** The time that the value has left. It has expired if the result is zero or less. */
+/** Returns the value's remaining lifetime. The value has expired if the result is zero or less. */
 export function remainingMicros(
   { writtenAt, expiresAt }: Expiring,
   nowMicros: number,
@@ -54,8 +53,8 @@ export function onCurrentClock(record: Expiring, nowMicros: number, remaining: n
 }
 
 /**
- * Whether a node must ask the leader before it returns the value. Only the leader expires values, so that an expired value never
- * comes back. `ageMs` is `undefined` if this node does not store the record.
+ * Returns true if a node must forward the read to the leader. Only the leader expires values, so that an expired value never comes
+ * back. `ageMs` is `undefined` if this node does not store the record.
  */
 export function mayHaveExpired(record: Expiring, nowMicros: number, ageMs: number | undefined): boolean {
   if (record.expiresAt <= nowMicros) return true;

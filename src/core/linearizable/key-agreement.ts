@@ -1,32 +1,31 @@
 /**
- * How a leader learns the state of a key, changes it, and makes sure that a majority of the replicas holds it.
+ * How a leader learns the state of a key, changes it, and commits it to a majority of the acceptors.
  *
- * A leader's work is written as generators, which yield requests to the replicas and resume with the responses. They wait for nothing
- * else, so the code between two `yield`s runs without interruption. Both the server and the model (`test/model/consensus`) run them.
+ * The leader's steps are generators that yield requests to the acceptors and resume with the responses. They wait for nothing else,
+ * so the code between two `yield`s runs without interruption. Both the server and the model (`test/model/consensus`) run them.
  */
 
 import type { Leadership, LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
 
-/** Told to all owners at once, this node's own store first. */
+/** A request that is sent to all acceptors at once, starting with the local store. */
 export type OwnersCall =
-  /** What do you hold of the key? */
+  /** Reads the key from a quorum. */
   | { readonly kind: 'read' }
-  /** Have you promised a greater round? */
+  /** Confirms that a quorum has not promised a higher ballot. */
   | { readonly kind: 'confirm' }
-  /** What do all of you hold? */
+  /** Fetches the key's version number from every acceptor. */
   | { readonly kind: 'compare' }
   | {
       readonly kind: 'write';
       readonly record: LinearizableRecord;
-      /** The damage that an owner had told before the record was written. */
+      /** The corruption that an acceptor reported before the record was written. */
       readonly mends: ReportedCorruption | undefined;
     }
-  /** Forget this deletion. */
   | { readonly kind: 'remove'; readonly record: LinearizableRecord }
   | { readonly kind: 'raise-floor'; readonly floor: number }
-  /** Asks nobody, and waits until a write of the key with this stamp or a greater one has ended. */
+  /** Sends nothing. Waits until a write of the key with at least this version number has finished. */
   | { readonly kind: 'wait'; readonly stamp: number };
 
 /** See `HeldRecord`. */
@@ -36,14 +35,14 @@ export interface ReportedCorruption {
 }
 
 /**
- * Goes on with what the owners have shown as soon as `hasEnough` says so; that is nothing unless they were asked for it. Goes on
- * with `undefined` if that takes too long, or if the leader's round has ended meanwhile.
+ * A leader's step. It resumes with the acceptors' states as soon as `hasEnough` is true. The states carry data only if the call
+ * requested it. It resumes with `undefined` after a timeout, or if the leader's term has ended.
  */
 export type Asking<Result> = Generator<OwnersCall, Result, readonly ShownState[] | undefined>;
 
 /**
- * Whether there are enough answers. `has`: whether an owner has done what it was asked. For `confirm`, an owner with a damaged
- * record counts as well.
+ * Returns true if enough acceptors have responded. `has` reports whether an acceptor completed the request. For `confirm`, an
+ * acceptor with a corrupt record also counts.
  */
 export function hasEnough(
   kind: Exclude<OwnersCall['kind'], 'wait'>,
@@ -63,22 +62,21 @@ export function hasEnough(
   }
 }
 
-/** What one owner shows. */
+/** The state of a key as reported by one acceptor. */
 export interface ShownState {
   readonly owner: number;
-  /** Of its record. 0: it has none. */
+  /** The record's version number, or 0 if there is no record. */
   readonly stamp: number;
-  /** Of the partition: see `absentSince`. */
+  /** The partition's revision floor. See `absentSince`. */
   readonly floor: number;
-  /** `undefined`: there is none, or only its stamp was asked for. */
+  /** Undefined if there is no record, or if only the version number was requested. */
   readonly record: LinearizableRecord | undefined;
 }
 
 export interface NewestState {
-  /** The greatest stamp that was shown. */
   readonly stamp: number;
   readonly floor: number;
-  /** Whether a majority holds the record with that stamp. Then it is the key's state, and any node may answer with it. */
+  /** True if a majority holds the record with version number `stamp`. That record is committed, so any node may return it. */
   readonly isLinearizable: boolean;
 }
 
@@ -90,7 +88,7 @@ export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): New
   return { stamp, floor: floorOf(shown), isLinearizable: isMajority(groups, holds) };
 }
 
-/** The state with this stamp. `undefined`: nobody has shown more than its stamp. */
+/** Returns the state with this version number, or `undefined` if no response includes the full record. */
 export function stateOf(
   { stamp, floor }: Pick<NewestState, 'stamp' | 'floor'>,
   shown: readonly ShownState[],
@@ -99,27 +97,26 @@ export function stateOf(
   return shown.find((state) => state.stamp === stamp && state.record !== undefined)?.record;
 }
 
-/** The greatest floor that was shown. */
 export function floorOf(shown: readonly ShownState[]): number {
   let greatest = 0;
   for (const { floor } of shown) if (floor > greatest) greatest = floor;
   return greatest;
 }
 
-/** The newest state of the key. `undefined`: too few owners have answered. */
+/** Returns the newest state of the key, or `undefined` if too few acceptors responded. */
 export function* latestState({ groups }: Leadership, key: LedKey): Asking<LinearizableRecord | undefined> {
   if (key.latest !== undefined) return key.latest;
   const shown = yield { kind: 'read' };
-  // What this leader has written meanwhile is newer than what the owners showed.
+  // Anything that this leader wrote during the read is newer than the responses.
   if (shown === undefined || key.latest !== undefined) return shown && key.latest;
   const newest = newestOf(groups, shown);
   key.latest = stateOf(newest, shown);
-  // A key without a record is in its first state, which nobody has to hold.
+  // A key without a record is in its initial state, which doesn't need to be stored.
   if (newest.isLinearizable || newest.stamp === 0) key.agreed = newest.stamp;
   return key.latest;
 }
 
-/** Makes a record the newest state of the key, and sends it to all owners. True: a majority holds it. */
+/** Makes a record the newest state of the key and sends it to all acceptors. Returns true once a majority has stored it. */
 export function* writeRecord(
   key: LedKey,
   record: LinearizableRecord,
@@ -135,11 +132,12 @@ export function* writeRecord(
 }
 
 /**
- * Makes sure that a majority holds a state before anybody sees it: otherwise a later leader might not find it. `written`: it did
- * so by writing the key again, which shows that the round has stood since the call. `undefined`: it cannot tell.
+ * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `written` if it had
+ * to rewrite the key, which also proves that the ballot was still valid after the call began. Returns `undefined` if the outcome is
+ * unknown.
  *
- * The record gets a stamp of the leader's present round. Under its old stamp it could still lose to a record of a round between
- * the two.
+ * The rewrite gets a version number from the current ballot. With its old number, it could still lose to a record from an
+ * intermediate ballot.
  */
 export function* settle(
   lead: Leadership,

@@ -1,13 +1,10 @@
 /**
- * What a linearizable key holds: the value of a put, or what updates have made of the key.
+ * The content of a linearizable key: either the value of a put, or the fields that updates have produced.
  *
- * The leader applies updates one after the other, so the data types (core/crdt) never have to merge here. To them it looks as if one writer had
- * made all changes.
+ * The leader applies updates serially, so the CRDTs (core/crdt) never merge here and see only a single writer. Counters also accept
+ * running totals, which are idempotent (running-totals.ts).
  *
- * Counters also take running totals, which count once however often they come (running-totals.ts).
- *
- * In a record it has this form, which may not change: u8 kind, then for 0 the value as the shell encoded it, and for 1 the fields as
- * `core/crdt/fields.ts` encodes them.
+ * The encoding must not change: u8 kind, then the opaque value (kind 0) or the fields as encoded by `core/crdt/fields.ts` (kind 1).
  */
 
 import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../binary.ts';
@@ -33,7 +30,7 @@ export type KeyContent =
 const plain = 0;
 const merged = 1;
 
-/** Covers everything that its only writer will ever have made. */
+/** A vector clock that covers every past and future write of the single writer. */
 const clock: readonly Dot[] = [{ ...linearizableWriter, counter: counterMax }];
 
 export function encodeContent(content: KeyContent): Uint8Array {
@@ -51,36 +48,36 @@ export function encodeContent(content: KeyContent): Uint8Array {
   return writer.bytes;
 }
 
-/** What it returns aliases the bytes. Throws MalformedError. */
+/** The result aliases `bytes`. Throws MalformedError. */
 export function decodeContent(bytes: Uint8Array): KeyContent {
   if (bytes[0] === plain) return { kind: 'plain', value: bytes.subarray(1) };
-  if (bytes[0] !== merged) throw new MalformedError(`content of kind ${bytes[0]}`);
+  if (bytes[0] !== merged) throw new MalformedError(`unknown content kind ${bytes[0]}`);
   const reader = new ByteReader(bytes, 1);
   const fields = decodeFields(new StateReader(reader, clock));
-  if (reader.remaining !== 0) throw new MalformedError('bytes after the fields');
+  if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the fields');
   return { kind: 'merged', fields };
 }
 
 export type ContentChange = Change | TotalChange;
 
 export type UpdatedContent =
-  /** `undefined`: nothing is left, so the key is deleted. */
+  /** `content` is undefined if no fields remain, which deletes the key. */
   | {
       readonly kind: 'updated';
       readonly content: KeyContent | undefined;
-      /** Whether it has more members and fields than before. */
+      /** True if the number of members and fields increased. */
       readonly grows: boolean;
     }
   /** The key holds the value of a put. */
   | { readonly kind: 'type-mismatch' }
   | { readonly kind: 'too-many-members' }
-  /** All that was asked for are running totals that have been counted. */
+  /** The update contains only running totals that were already counted. */
   | { readonly kind: 'counted-before' }
   | TotalRejection;
 
 /**
- * `membersMax`: how many members and fields the value may have in total. A value that has more may still get smaller. `stamp`:
- * that of the record which the update makes.
+ * Applies changes to a key's content. `membersMax` limits the total number of members and fields, but a value that is over the
+ * limit may still shrink. `stamp` is the version number of the new record.
  */
 export function updateContent(
   { value, revision }: Pick<LinearizableRecord, 'value' | 'revision'>,
@@ -90,7 +87,7 @@ export function updateContent(
 ): UpdatedContent {
   const before = value && decodeContent(value);
   if (before?.kind === 'plain') return { kind: 'type-mismatch' };
-  // Greater than at every earlier change, because each of them raised the revision.
+  // This exceeds the counter of every earlier change, because each change raised the revision.
   const counter = revision + 1;
   const write = { dot: { ...linearizableWriter, counter }, writtenAt: counter, hasSeen: () => true };
   const start = before?.fields ?? [];

@@ -17,7 +17,7 @@ function begin(work: (lead: Leadership) => Asking<boolean>): Asking<boolean> {
   return steps;
 }
 
-test('a deletion is collected when every owner has shown it', () => {
+test('collects a tombstone that every acceptor holds', () => {
   const steps = begin((lead) =>
     collectDeletion(
       lead,
@@ -30,7 +30,7 @@ test('a deletion is collected when every owner has shown it', () => {
   expect(steps.next([])).toEqual({ done: true, value: true });
 });
 
-test('a deletion stays if the owners have begun to change while they were compared', () => {
+test('keeps a tombstone if a membership change starts while the acceptors are being queried', () => {
   let isChanging = false;
   const steps = begin((lead) =>
     collectDeletion(
@@ -44,7 +44,7 @@ test('a deletion stays if the owners have begun to change while they were compar
   expect(steps.next([...majority, shownBy(3, deletion)])).toEqual({ done: true, value: false });
 });
 
-test('a deletion that one owner lacks is written again, for a later round', () => {
+test('rewrites a tombstone that one acceptor lacks, for a later ballot to collect', () => {
   const steps = begin((lead) =>
     collectDeletion(
       lead,
@@ -64,7 +64,7 @@ test('a deletion that one owner lacks is written again, for a later round', () =
   expect(isCollectable(absentSince(9), new Leadership(3, [[1, 2, 3]]))).toBe(false);
 });
 
-test('a damaged record is mended with what was known after its damage was told', () => {
+test('repairs a corrupt record with a write made after the corruption was reported', () => {
   const corruption = { owner: 3, damage: 12 };
   const steps = begin((lead) =>
     rewriteRecord(
@@ -77,7 +77,7 @@ test('a damaged record is mended with what was known after its damage was told',
   expect(steps.next(majority).value).toEqual({ kind: 'write', record, mends: corruption });
 });
 
-test('a leader forgets a key of which nobody knew whether it was stored, once all owners have shown it', () => {
+test('stops tracking a possibly uncommitted key once all acceptors report it', () => {
   const lead = new Leadership(2, [[1, 2, 3]]);
   const key = lead.use('k', () => undefined);
   const written = { ...deletion, stamp: lead.nextStamp() };
@@ -96,7 +96,7 @@ test('a leader forgets a key of which nobody knew whether it was stored, once al
   expect(lead.keyCount).toBe(0);
 });
 
-test('a key is written again only if an owner lacks its newest record, or holds one that the others have forgotten', () => {
+test('rewrites a key only if an acceptor lacks its newest record or still holds a removed one', () => {
   const repair = (): Asking<boolean> =>
     begin((lead) =>
       repairRecord(
@@ -109,7 +109,7 @@ test('a key is written again only if an owner lacks its newest record, or holds 
   expect(equal.next([...majority, shownBy(3, deletion)])).toEqual({ done: true, value: true });
   const behind = repair();
   behind.next(majority);
-  // One of them did not answer, so nobody knows what it holds.
+  // One acceptor did not respond, so its state is unknown.
   expect(behind.next(undefined).value).toMatchObject({ kind: 'write', record: { stamp: stampOf(2, 1) } });
   const forgotten = repair();
   forgotten.next([shownBy(1, undefined), shownBy(2, undefined)]);

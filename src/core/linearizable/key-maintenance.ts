@@ -1,4 +1,6 @@
-/** What a leader does for a key when no client asks: it collects deletions, mends damaged records, and hands keys over to new owners. */
+/**
+ * The leader's background work on a key: collecting tombstones, repairing corrupt records, and transferring keys to new acceptors.
+ */
 
 import {
   type Asking,
@@ -13,17 +15,17 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
 /**
- * Whether a leader may collect the deletion at all: only in a later round than that of the deletion. By then no owner accepts a
- * record that was written before it.
+ * Returns true for a tombstone from an earlier ballot than the leader's. By then, acceptors reject all writes that preceded the
+ * deletion.
  */
 export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
 }
 
 /**
- * Removes a deletion once all owners hold it. If an owner lacks it, the leader writes it again, and a later round can collect it.
- * `mayCollect`: whether the deletion is old enough and the owners are not changing. It is asked again before the removal, because
- * a change may have begun meanwhile.
+ * Removes a tombstone once all acceptors hold it. If an acceptor lacks it, the leader rewrites it for a later ballot to collect.
+ * `mayCollect` checks that the tombstone is old enough and that no membership change is in progress. It runs again just before the
+ * removal, because a change may have started by then.
  */
 export function* collectDeletion(
   lead: Leadership,
@@ -32,7 +34,7 @@ export function* collectDeletion(
 ): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
-  // Who asks for it may have kept a deletion that the others have forgotten.
+  // The node that requested the collection may still hold a tombstone that the other acceptors have removed.
   if (state.stamp === 0) yield* repairRecord(lead, key);
   if (state.stamp === 0 || !mayCollect(state)) return false;
   const shown = yield { kind: 'compare' };
@@ -45,8 +47,8 @@ export function* collectDeletion(
 }
 
 /**
- * Writes the key again if an owner lacks its newest record, or has kept one that the others have forgotten. Owners do not take such records from
- * each other, because they have promised a later round since.
+ * Rewrites the key if an acceptor lacks its newest record, or still holds a record that the other acceptors have removed. Acceptors
+ * reject copies of such records, because they have since promised a higher ballot.
  */
 export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
@@ -54,7 +56,7 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   const shown = yield { kind: 'compare' };
   if (key.latest !== state) return true;
   if (shown?.every(({ stamp }) => stamp === state.stamp) === true) {
-    // The owners may have stored it only after its writer had given up.
+    // The acceptors may have stored the record after the write timed out.
     key.agreed = Math.max(key.agreed, state.stamp);
     return true;
   }
@@ -62,8 +64,8 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
 }
 
 /**
- * Writes the key again, whatever the owners hold. This is for an owner that reported a damaged record, and for a next owner: the
- * leader does not ask it yet, and it may have promised a later round than that of the record.
+ * Rewrites the key unconditionally. This serves an acceptor that reported a corrupt record. It also serves an incoming acceptor,
+ * which the leader doesn't query yet and which may have promised a higher ballot than the record's.
  */
 export function* rewriteRecord(
   lead: Leadership,
@@ -76,13 +78,13 @@ export function* rewriteRecord(
 }
 
 /**
- * While two groups of owners decide, makes sure that a majority of each holds the key and the floor of its partition. Once that
- * is true of every key, the new owners may decide alone.
+ * During the joint phase, ensures that a majority of both the old and the new acceptors holds the key and the partition's revision
+ * floor. Once that is true for every key, the new acceptors can take over.
  */
 export function* handOverKey(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
-  // Asked for after the look at the key, because an owner may have removed deletions until then.
+  // Read the floor after the key, because an acceptor may have removed tombstones up to this point.
   const shown = yield { kind: 'read' };
   if (shown === undefined) return false;
   return (yield { kind: 'raise-floor', floor: floorOf(shown) }) !== undefined;

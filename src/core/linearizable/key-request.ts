@@ -1,47 +1,42 @@
-/** What a client asks of a linearizable key, and what the leader makes of it. */
-
 import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 
-/** What must be true for a write to happen. */
 export type Condition =
-  /** Never written, deleted or expired. */
+  /** The key was never written, was deleted, or has expired. */
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
-  /** Not written since this revision. `hasValue`: and the key has a value. */
+  /** The key is unchanged since this revision. With `hasValue`, it must also have a value. */
   | { readonly kind: 'revision'; readonly revision: number; readonly hasValue?: boolean }
-  /** The value is there and passes this test. */
+  /** The key has a value that passes this test. */
   | { readonly kind: 'value'; readonly passes: (value: Uint8Array) => boolean };
 
-/** What a write makes of a key. */
 export interface ChangedValue {
-  /** `undefined`: the key is deleted. */
+  /** Undefined for a deletion. */
   readonly value: Uint8Array | undefined;
-  /** Microseconds since 1970. */
+  /** Microseconds since the Unix epoch. */
   readonly expiresAt: number | undefined;
-  /** Whether readers are to see the same write as before: only its expiry changes. */
+  /** True if only the expiration time changes, so readers keep seeing the same revision. */
   readonly keepsRevision?: boolean;
 }
 
 export interface KeyRequest {
   readonly condition: Condition | undefined;
   /**
-   * What the write makes of a key in this state. `undefined`: it cannot be done, so nothing is written, as if the condition were
-   * false. A request without `change` only reads. `stamp` and `nowMicros` are those of the new record.
+   * Computes the new value from the current state, and is absent for a read. If it returns `undefined`, nothing is written, as if
+   * the condition were false. `stamp` and `nowMicros` belong to the new record.
    */
   readonly change:
     | ((state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
     | undefined;
-  /** `undefined`: a request that is sent again counts again. */
+  /** Without a fingerprint, a retry is applied again. */
   readonly mark: RequestMark | undefined;
-  /** Whether the client may have sent the request before. */
+  /** True if the client may have sent the request before. */
   readonly isRetry: boolean;
-  /** Whether it may wait for others and be agreed on together with them. Default: no. */
+  /** True if the request may wait to be committed in a batch with other requests. */
   readonly joins?: boolean;
 }
 
-/** The request of a plain read. */
 export const readRequest: KeyRequest = {
   condition: undefined,
   change: undefined,
@@ -49,22 +44,20 @@ export const readRequest: KeyRequest = {
   isRetry: false,
 };
 
-/** A request that waits for others. */
 export interface WaitingRequest {
   readonly request: KeyRequest;
-  /** What it has made of the key, once another request has taken it along. */
+  /** The record that this request produced, once another request has included it in a batch. */
   made: LinearizableRecord | undefined;
 }
 
 export type RequestDecision =
   | { readonly kind: 'write'; readonly record: LinearizableRecord }
-  /** The request was applied before, under this revision. */
+  /** An earlier attempt was applied at this revision. */
   | { readonly kind: 'replayed'; readonly revision: number }
-  /** The request only reads, its condition is false, or it cannot be done. */
+  /** The request is a read, its condition is false, or its change can't be applied. */
   | { readonly kind: 'unchanged' }
-  /** The condition is false, perhaps because the request was applied before and is too old to be remembered. */
+  /** The condition is false, possibly because an earlier attempt was applied and its ID has been evicted. */
   | { readonly kind: 'forgotten' }
-  /** Another request had the same id. */
   | { readonly kind: 'id-reused' };
 
 export interface RequestRules {
@@ -105,8 +98,8 @@ export function decideRequest(
 }
 
 /**
- * The revision that the key had after the request that was applied under this stamp. One that kept the revision has none of its own, and the key
- * still has the older one, unless it was written since.
+ * Returns the key's revision after the request that was applied at this version number. A request that kept the revision has none
+ * of its own, so the key still has the older revision unless it has been written since.
  */
 export function revisionUnder(stamp: number, { revision }: LinearizableRecord): number {
   return Math.min(stamp, revision);
@@ -122,7 +115,7 @@ function holds(condition: Condition, { stamp, revision, value }: LinearizableRec
       if (condition.hasValue === true && value === undefined) return false;
       // Revision 0 means that the key was never written, and a restore does not change that.
       if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
-      // Of a key without a record only the floor is known, and not every owner has to know the same one.
+      // A key without a record has only the revision floor, which may differ between acceptors.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;
     case 'value':
       return value !== undefined && condition.passes(value);

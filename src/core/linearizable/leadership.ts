@@ -1,6 +1,6 @@
 /**
- * What a process knows as the leader of a partition in one round. The round ends when an owner (also the leader's own store) has
- * promised a greater one, or when the partition gets other owners. Then the process drops all of this.
+ * A leader's state for one partition and one ballot. The process discards it when the term ends: when any acceptor, including the
+ * local store, promises a higher ballot, or when the partition's acceptors change.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -10,39 +10,41 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 import type { OwnerGroups } from './owner-groups.ts';
 import { roundOf, stampOf, stampsPerRound } from './stamp.ts';
 
-/** What the leader knows of a key while it works on it. */
+/** The leader's state for a key that is in use. */
 export interface LedKey {
   /**
-   * The newest state, even if it is still on its way to the owners: the next write starts from it. `undefined`: the owners have
-   * to be asked.
+   * The newest state, even if its write is still in flight. The next write builds on it. Undefined until it is read from the
+   * acceptors.
    */
   latest: LinearizableRecord | undefined;
-  /** A majority is known to hold the record with this stamp, which includes what all earlier records did. -1: none is known. */
+  /** The highest version number known to be committed, or -1. That record includes the effects of all earlier records. */
   agreed: number;
-  /** The last record that was sent to the owners, until that has ended. */
+  /** The most recently sent record, while its write is in flight. */
   writing: LinearizableRecord | undefined;
-  /** Requests that are made together when the present write has ended. */
+  /** Requests that will be applied as one batch after the current write finishes. */
   waiting: readonly WaitingRequest[];
-  /** How many work on the key. */
+  /** A reference count. */
   users: number;
 }
 
 export interface LeadershipOptions {
-  /** Requests that the record of a key remembers: at most, and by default, `requestsMax`. */
+  /** The number of requests that a record remembers. The constant `requestsMax` is both the default and the maximum. */
   readonly requestsMax: number;
 }
 
-/** Stamps that are kept for requests that have already begun when the round has none left for new ones. */
+/** Version numbers reserved for requests that are already in progress when the ballot stops admitting new ones. */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];
 
 export class Leadership {
   readonly round: number;
-  /** Those who have promised the round. */
+  /** The acceptors that the ballot was won with. */
   readonly groups: OwnerGroups;
   readonly options: LeadershipOptions;
-  /** Dropped when empty, because the discarded tables of a long-lived Map survive small collections (core/renewed-map.ts). */
+  /**
+   * Dropped when empty, because the discarded tables of a long-lived Map survive minor garbage collections (core/renewed-map.ts).
+   */
   #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 
@@ -57,34 +59,31 @@ export class Leadership {
     return stampOf(this.round, this.#counter);
   }
 
-  /** Whether the round has no stamps left for new requests: they would run into those of the next round. */
+  /** True if the ballot has no version numbers left for new requests. */
   get isUsedUp(): boolean {
     return this.#counter >= stampsPerRound - stampsReserved;
   }
 
-  /** Keys that are worked on, or whose newest record may not have reached a majority. */
+  /** The number of keys that are in use or whose newest record may be uncommitted. */
   get keyCount(): number {
     return this.#keys?.size ?? 0;
   }
 
-  /**
-   * The names of all keys whose newest record may not have reached a majority, though nobody works on them. They are remembered until
-   * somebody settles them.
-   */
+  /** Returns the idle keys whose newest record may be uncommitted. The leader tracks them until they are committed. */
   unsettled(): readonly string[] {
     return [...(this.#keys ?? [])].flatMap(([name, { users }]) => (users === 0 ? [name] : []));
   }
 
-  /** Whether anything is known of a key that `isWanted` names. */
+  /** Returns true if the leader tracks any key that matches `isWanted`. */
   knows(isWanted: (name: string) => boolean): boolean {
     for (const name of this.#keys?.keys() ?? []) if (isWanted(name)) return true;
     return false;
   }
 
   /**
-   * Begins work on a key. `readOwn`: what the leader's own store holds, including writes that are still on their way to the disk.
-   * A record of this round is the newest one: nobody else writes in the round, and the leader's store takes each record before it
-   * is sent.
+   * Acquires a key. `readOwn` reads the local store, including writes that are still queued for the disk. A local record from this
+   * ballot is always the newest one: only this leader writes in the ballot, and it passes each record to its own store before
+   * sending it.
    */
   use(name: string, readOwn: () => LinearizableRecord | undefined): LedKey {
     let key = this.#keys?.get(name);
@@ -99,7 +98,7 @@ export class Leadership {
     return key;
   }
 
-  /** Ends work on a key. The key is remembered if its newest record may not have reached a majority. */
+  /** Releases a key. The leader keeps tracking it if its newest record may be uncommitted. */
   release(name: string): void {
     const key = this.#keys?.get(name);
     if (key === undefined || --key.users > 0) return;
@@ -110,9 +109,9 @@ export class Leadership {
 }
 
 export interface KnownLeader {
-  /** `undefined`: nobody that could be reached. */
+  /** Undefined if no reachable leader is known. */
   readonly node: NodeId | undefined;
-  /** The greatest round that was heard of. 0: none. */
+  /** The highest known ballot, or 0. */
   readonly round: number;
 }
 
@@ -121,7 +120,7 @@ export class NotLeadingError extends Error {
   override readonly name = 'NotLeadingError';
   readonly leader: KnownLeader;
   constructor(leader: KnownLeader) {
-    super(leader.node === undefined ? 'nobody leads the key' : `${leader.node} leads the key`);
+    super(leader.node === undefined ? 'the key has no leader' : `${leader.node} leads the key`);
     this.leader = leader;
   }
 }

@@ -30,7 +30,7 @@ const deletion: LinearizableRecord = {
   value: undefined,
 };
 
-test('the bytes of format 5 are fixed for ever', () => {
+test('the encoding of format 5 is stable', () => {
   const stamps = '03000008000000000100000800000000';
   const request = '0102030405060708d4c3b2a10100000800000000';
   const body = `0502${stamps}c0843d80897aac0201${request}cafe`;
@@ -38,7 +38,7 @@ test('the bytes of format 5 are fixed for ever', () => {
   expect(toHex(encodeLinearizableRecord(deletion, crc32)).slice(0, -8)).toBe(`0501${stamps}c0843dac0200`);
 });
 
-test('what is encoded is decoded', () => {
+test('records round-trip', () => {
   const stamps = fc.tuple(fc.integer({ min: 1, max: 2 ** 52 - 1 }), fc.nat()).map(([stamp, less]) => ({
     stamp,
     revision: Math.max(0, stamp - less),
@@ -65,7 +65,7 @@ test('what is encoded is decoded', () => {
   );
 });
 
-test('every single damaged byte is found', () => {
+test('detects every single-byte corruption', () => {
   const bytes = encodeLinearizableRecord(value, crc32);
   for (let at = 0; at < bytes.length; at++) {
     const corrupt = bytes.slice();
@@ -77,7 +77,7 @@ test('every single damaged byte is found', () => {
     expect(() => decodeLinearizableRecord(bytes.subarray(0, length), crc32)).toThrow(MalformedError);
 });
 
-test('no record of another bucket passes for one of these, nor the other way round', () => {
+test('linearizable and ordinary records cannot be decoded as each other', () => {
   const bytes = encodeLinearizableRecord(value, crc32);
   expect(isLinearizableRecord(bytes)).toBe(true);
   expect(() => decodeRecord(bytes, crc32)).toThrow('record format 5');

@@ -1,16 +1,16 @@
 /**
- * The canonical bytes of a linearizable key's record, on disk and between nodes. Formats 1 to 4 are those of `causality/record-codec.ts`.
+ * The canonical encoding of a linearizable record, on disk and on the wire. Formats 1 to 4 belong to `causality/record-codec.ts`.
  *
- * Format 5, all of it fixed for ever:
+ * Format 5, which must never change:
  *
  *     u8 format = 5
- *     u8 flags                               1 deletion, 2 expiry
- *     u64 stamp                              in a fixed place, because owners look at nothing else
+ *     u8 flags                               1 tombstone, 2 expiry
+ *     u64 version number                     at a fixed offset, because acceptors read nothing else
  *     u64 revision
  *     varint written-at, [varint expires-at]
- *     varint forgotten                       the stamp of the newest forgotten request
+ *     varint forgotten                       the version number of the newest evicted request
  *     u8 requests, then 20 bytes for each    see applied-requests.ts
- *     [the value]                            up to the checksum; absent for a deletion
+ *     [the value]                            up to the checksum; absent for a tombstone
  *     u32 CRC-32 of everything before it
  */
 
@@ -22,10 +22,10 @@ const format = 5;
 const flagDeletion = 1;
 const flagExpiry = 2;
 const crcLength = 4;
-/** Format, stamp, revision, flags, number of requests. */
+/** The format, version number, revision, flags and request count. */
 const fixedLength = 1 + 8 + 8 + 1 + 1;
 
-/** `record`: never that of an absent key, because those are not stored. */
+/** `record` must not be the state of an absent key, which is never stored. */
 export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc32): Uint8Array {
   const { stamp, revision, writtenAt, expiresAt, forgotten, requests, value } = record;
   const times = varintLength(writtenAt) + (expiresAt === undefined ? 0 : varintLength(expiresAt));
@@ -44,24 +44,23 @@ export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc3
   return writer.bytes;
 }
 
-/** Whether these are the bytes of a linearizable key's record, and not those of any other key's. */
 export function isLinearizableRecord(bytes: Uint8Array): boolean {
   return bytes[0] === format;
 }
 
-/** Whether the record may be removed one day: it is a deletion, or a value that expires. */
+/** Returns true if the record can eventually be collected, because it is a tombstone or has an expiration time. */
 export function mayGo(bytes: Uint8Array): boolean {
   return ((bytes[1] as number) & (flagDeletion | flagExpiry)) !== 0;
 }
 
 /**
- * The value and the requests are views of `bytes`. Leave out `crc32` only for bytes that have just passed a checksum, such as
- * those that a store returns. Throws MalformedError.
+ * Decodes a record. Its value and requests alias `bytes`. Omit `crc32` only for bytes that have just passed a checksum, such as
+ * those from a store. Throws MalformedError.
  */
 export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): LinearizableRecord {
   const reader = openRecord(bytes, crc32);
   const flags = reader.u8();
-  if (flags > (flagDeletion | flagExpiry)) throw new MalformedError(`record flags ${flags}`);
+  if (flags > (flagDeletion | flagExpiry)) throw new MalformedError(`invalid record flags ${flags}`);
   const stamp = reader.u53();
   const revision = reader.u53();
   const writtenAt = reader.varint();
@@ -70,24 +69,24 @@ export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): Line
   const requests = readRequests(reader);
   const rest = reader.view(reader.remaining);
   const isDeletion = (flags & flagDeletion) !== 0;
-  if (isDeletion && rest.length > 0) throw new MalformedError('a deletion with a value');
-  if (revision > stamp || stamp === 0) throw new MalformedError('a revision that was never given');
+  if (isDeletion && rest.length > 0) throw new MalformedError('tombstone has a value');
+  if (revision > stamp || stamp === 0) throw new MalformedError('invalid revision or version number');
   return { stamp, revision, writtenAt, expiresAt, requests, forgotten, value: isDeletion ? undefined : rest };
 }
 
-/** Reads only the stamp, for callers that store the record without looking further. Throws MalformedError. */
+/** Reads only the version number, for callers that store the record without decoding it. Throws MalformedError. */
 export function stampOfRecord(bytes: Uint8Array, crc32?: Crc32): number {
   const reader = openRecord(bytes, crc32);
   reader.u8();
   return reader.u53();
 }
 
-/** Behind the format. */
+/** Validates the record and returns a reader positioned after the format byte. */
 function openRecord(bytes: Uint8Array, crc32: Crc32 | undefined): ByteReader {
   const bodyLength = bytes.length - crcLength;
   if (bodyLength < fixedLength) throw new MalformedError('truncated');
   if (!isLinearizableRecord(bytes))
-    throw new MalformedError(`record format ${bytes[0]} of a linearizable key`);
+    throw new MalformedError(`unknown linearizable record format ${bytes[0]}`);
   if (
     crc32 !== undefined &&
     crc32(bytes.subarray(0, bodyLength)) >>> 0 !== new ByteReader(bytes, bodyLength).u32()

@@ -1,6 +1,6 @@
 /**
- * The record of a linearizable key: its only value, or its deletion. Records are never merged: the one with the greater stamp is
- * newer, and no two records ever have the same stamp.
+ * The single value or tombstone of a linearizable key. Records are never merged. Version numbers are unique, and the higher one
+ * wins.
  */
 
 import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality/clocks.ts';
@@ -9,28 +9,28 @@ import { revisionReplica } from '../identity.ts';
 import { noRequests } from './applied-requests.ts';
 
 export interface LinearizableRecord {
-  /** See `stamp.ts`. 0: the key has no record. */
+  /** The version number (see `stamp.ts`), or 0 if the key has no record. */
   readonly stamp: number;
   /**
-   * The stamp of the last write by a client. It grows with every write, also after deletions. A record that is written again
-   * unchanged gets a new stamp and keeps its revision.
+   * The version number of the last client write. It increases with every write, even across deletions. When the leader rewrites a
+   * record unchanged, the record gets a new version number and keeps its revision.
    */
   readonly revision: number;
-  /** Microseconds since 1970, by the leader's clock. */
+  /** Microseconds since the Unix epoch, on the leader's clock. */
   readonly writtenAt: number;
-  /** Microseconds since 1970, by the same clock. `undefined`: never. `expiry.ts` decides when the value expires. */
+  /** On the same clock as `writtenAt`. Undefined if the value has no TTL. `expiry.ts` decides when the value actually expires. */
   readonly expiresAt: number | undefined;
-  /** The last requests that were applied to the key: see `applied-requests.ts`. */
+  /** The most recently applied requests. See `applied-requests.ts`. */
   readonly requests: Uint8Array;
-  /** Requests that were applied under stamps up to this one may have been forgotten. */
+  /** Requests up to this version number may have been evicted from `requests`. */
   readonly forgotten: number;
-  /** The value as the shell encoded it, opaque here. `undefined`: the key was deleted. */
+  /** The opaque encoded value, or `undefined` for a tombstone. */
   readonly value: Uint8Array | undefined;
 }
 
 /**
- * The state of a key without a record. `floor`: the greatest revision of all deletions that were collected in its partition. One
- * of them may have been of this key, so the key must not show a smaller revision again.
+ * Returns the state of a key without a record. `floor` is the highest revision of any tombstone collected in the partition. That
+ * tombstone may have been this key's, so the key must never report a lower revision.
  */
 export function absentSince(floor: number): LinearizableRecord {
   return {
@@ -47,7 +47,7 @@ export function absentSince(floor: number): LinearizableRecord {
 /** Revisions appear as the dots of this one writer, so clients and tools use the same contexts for all keys. */
 export const linearizableWriter: Actor = { replica: revisionReplica, epoch: 1 };
 
-/** `undefined` for a key that was never written. */
+/** Returns `undefined` for a key that was never written. */
 export function dotOfRevision(revision: number): Dot | undefined {
   const { replica, epoch } = linearizableWriter;
   return revision === 0 ? undefined : { replica, epoch, counter: revision };
@@ -58,14 +58,13 @@ export function clockOfRevision(revision: number): VectorClock {
   return dot === undefined ? emptyClock : [dot];
 }
 
-/** "I have seen the key in this revision." */
 export function contextOfRevision(revision: number): CausalContext {
   return { clock: clockOfRevision(revision), dots: [], writtenAt: 0 };
 }
 
 /**
- * -1 for a context that no linearizable key can have given. It comes from an earlier bucket with the same name that was of
- * another kind.
+ * Returns -1 for a context that can't be from a linearizable key, such as one from a deleted bucket with the same name but another
+ * policy.
  */
 export function revisionOfContext({ clock, dots }: CausalContext): number {
   const [first, ...others] = [...clock, ...dots];

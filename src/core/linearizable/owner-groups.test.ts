@@ -10,7 +10,7 @@ test.for([
   [3, 2, 2],
   [4, 3, 2],
   [5, 3, 3],
-])('of %i owners %i are a majority, and %i meet every majority', ([count, majority, meeting]) => {
+])('with %i acceptors, %i are a majority and %i intersect every majority', ([count, majority, meeting]) => {
   const groups: OwnerGroups = [groupOf(count as number)];
   for (let has = 0; has <= (count as number); has++) {
     expect(isMajority(groups, (owner) => owner <= has)).toBe(has >= (majority as number));
@@ -18,7 +18,7 @@ test.for([
   }
 });
 
-test('two groups both have to agree', () => {
+test('a joint quorum needs a majority of both groups', () => {
   const groups: OwnerGroups = [
     [1, 2, 3],
     [3, 4, 5],

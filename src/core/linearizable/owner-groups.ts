@@ -1,26 +1,26 @@
 /**
- * The owners of a partition as voters. They are named by the replica ids of their data stores, not by node: a node with an empty
- * disk has forgotten what it promised and acknowledged, so its new store has no vote until a cluster map names it.
+ * Acceptors are identified by their stores' replica IDs, not by node. A node with an empty disk has lost its promises and
+ * acknowledged writes, so its new store has no vote until a cluster map lists it.
  */
 
 import { quorumOf, type ResponseGroup } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
-/** One group, or two while the owners change: then every decision needs both. */
+/** One group of acceptors, or two during a membership change, when every decision needs a majority of each. */
 export type OwnerGroups = readonly (readonly number[])[];
 
 export function allOwners(groups: OwnerGroups): readonly number[] {
   return groups.length === 1 ? (groups[0] as readonly number[]) : [...new Set(groups.flat())];
 }
 
-/** Whether those that `has` knows are a majority of each group. */
+/** Returns true if the acceptors that satisfy `has` form a majority of each group. */
 export function isMajority(groups: OwnerGroups, has: (owner: number) => boolean): boolean {
   return groups.every((group) => countIn(group, has) >= quorumOf(group.length));
 }
 
 /**
- * Whether those that `has` knows share an owner with every majority, and so know of every decision. In a group of even size one
- * less than a majority is enough, so the key survives one more damaged record.
+ * Returns true if the acceptors that satisfy `has` intersect every majority, and so have seen every committed write. In an
+ * even-sized group that takes one less than a majority, so a key survives one more corrupt record.
  */
 export function meetsMajorities(groups: OwnerGroups, has: (owner: number) => boolean): boolean {
   return groups.every((group) => countIn(group, has) > group.length - quorumOf(group.length));
@@ -32,7 +32,6 @@ function countIn(group: readonly number[], has: (owner: number) => boolean): num
   return count;
 }
 
-/** Whether the same stores vote in the same groups. */
 export function areSameGroups(one: OwnerGroups, other: OwnerGroups): boolean {
   return one === other || (one.length === other.length && one.every((group, at) => isSame(group, other[at])));
 }
@@ -42,8 +41,8 @@ function isSame(group: readonly number[], other: readonly number[] = []): boolea
 }
 
 /**
- * The quorums that a scan needs. Only the voting stores know every decision, so a node counts only while it still runs the store
- * that the cluster map names. `nodeOf` returns `undefined` for any other store.
+ * Returns the quorums that a scan needs. Only voting stores are sure to have seen every committed write, so a node counts only
+ * while it runs the store that the cluster map lists. `nodeOf` returns `undefined` for any other store.
  */
 export function scanQuorums(
   groups: OwnerGroups,

@@ -1,15 +1,15 @@
-/** What an owner of linearizable keys is asked, and what it answers. It is the same within this process and between nodes. */
+/** The requests to an acceptor and its responses. Local and remote acceptors use the same types. */
 
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';
 import type { Queued } from '../coordinator/write-outcome.ts';
 import type { Leader } from './partition-promise.ts';
 
-/** A key, and the partition for which promises are made. */
+/** A key and its partition, which is the scope of a promise. */
 export interface AskedKey extends KeyPartition {
   readonly recordKey: Uint8Array;
 }
 
-/** See `OwnerCall`. Records travel encoded. */
+/** Like `OwnerCall`, but with encoded records. */
 export type OwnerQuery =
   | { readonly kind: 'show'; readonly round: number; readonly isStampEnough: boolean }
   | { readonly kind: 'store'; readonly record: Uint8Array; readonly mends: number }
@@ -29,21 +29,21 @@ export interface PromiseQuery {
 export type OwnerReply =
   | {
       readonly kind: 'done';
-      /** Of the record that the owner held before. 0: none. */
+      /** The version number of the record that the acceptor held before the request, or 0. */
       readonly stamp: number;
       /** See `absentSince`. */
       readonly floor: number;
-      /** `undefined`: there is none, or it was not asked for. */
+      /** Undefined if there is no record, or if it was not requested. */
       readonly record: Uint8Array | undefined;
     }
-  /** See `OwnerAnswer`. `leader`: whose round it is, if that is known. */
+  /** See `OwnerAnswer`. `leader` is the holder of the ballot, if known. */
   | { readonly kind: 'refused'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */
   | { readonly kind: 'damaged'; readonly damage: number }
-  /** The store that was asked is lost. Another one has answered. */
+  /** The addressed store is gone, and a different store responded. */
   | { readonly kind: 'other-store' };
 
-/** A question to one store. A promise applies to all keys of the partition. */
+/** A request to one store. A promise applies to all keys of the partition. */
 export interface AskedOwner {
   readonly key: AskedKey;
   readonly store: number;
@@ -52,11 +52,11 @@ export interface AskedOwner {
 
 export type AskedResponse =
   | OwnerReply
-  /** The owner serves by another cluster map. It did nothing. */
+  /** The acceptor uses a different cluster map and ignored the request. */
   | { readonly kind: 'wrong-layout' }
-  /** The owner is there, and did nothing because it has too much to do. */
+  /** The acceptor is reachable but overloaded, and ignored the request. */
   | { readonly kind: 'busy' }
-  /** The owner may have done what it was asked, unless `isSent` is false. */
+  /** The acceptor may have executed the request, unless `isSent` is false. */
   | { readonly kind: 'unanswered'; readonly isSent: boolean };
 
 /** This node's own store. All methods throw EngineError. */

@@ -1,7 +1,6 @@
 /**
- * The bytes of a promise on the disk. The store adds a checksum.
- *
- * Format 1, all of it fixed for ever: u8 format = 1, u64 round, u64 store and u64 process of the leader (0 and 0: not known), u64 floor.
+ * The on-disk encoding of a promise. The store adds a checksum. Format 1 must never change: u8 format = 1, u64 ballot, u64 leader's
+ * store, u64 leader's process (both 0 if unknown), u64 revision floor.
  */
 
 import { ByteReader, ByteWriter, MalformedError } from '../binary.ts';
@@ -29,6 +28,6 @@ export function decodePromise(bytes: Uint8Array): PartitionPromise {
   const store = reader.u53();
   const process = reader.u53();
   const floor = reader.u53();
-  if (reader.remaining !== 0) throw new MalformedError('bytes after the floor');
+  if (reader.remaining !== 0) throw new MalformedError('trailing bytes after the revision floor');
   return { round, leader: store === 0 ? undefined : { store, process }, floor };
 }

@@ -6,7 +6,7 @@ import { decodePromise, encodePromise } from './partition-promise-codec.ts';
 
 const leader = { store: 7, process: 1_700_000_000_000_000 };
 
-test('a round is promised to one process of one store', () => {
+test('promises a ballot to only one process of one store', () => {
   const promise = promiseRound(noPromise, 3, leader);
   expect(promise).toEqual({ round: 3, leader, floor: 0 });
   if (promise === undefined) return;
@@ -16,7 +16,7 @@ test('a round is promised to one process of one store', () => {
   expect(promiseRound(promise, 2, leader)).toBeUndefined();
 });
 
-test('a round that an owner has met in a call is promised to nobody else', () => {
+test('does not promise a ballot that it has already seen in a call', () => {
   const met = withRound(noPromise, 4);
   expect(met).toEqual({ round: 4, leader: undefined, floor: 0 });
   expect(promiseRound(met, 4, leader)).toBeUndefined();
@@ -24,14 +24,14 @@ test('a round that an owner has met in a call is promised to nobody else', () =>
   expect(withRound(met, 1)).toBe(met);
 });
 
-test('the floor only rises', () => {
+test('the revision floor never decreases', () => {
   const raised = withFloor(noPromise, 100);
   expect(raised.floor).toBe(100);
   expect(withFloor(raised, 99)).toBe(raised);
   expect(promiseRound(raised, 1, leader)?.floor).toBe(100);
 });
 
-test('the bytes of a promise are fixed for ever', () => {
+test('the encoding of a promise is stable', () => {
   const promise = { round: 3, leader, floor: 2 ** 32 };
   const bytes = encodePromise(promise);
   expect(toHex(bytes)).toBe('010300000000000000070000000000000000401e18240a06000000000001000000');

@@ -1,23 +1,23 @@
 /**
- * What an owner of a partition has promised for all its linearizable keys: to accept nothing of a smaller round. A promise is on
- * the disk before anybody hears of it.
+ * An acceptor's promise to reject lower ballots for all linearizable keys of a partition. It is fsynced before the acceptor
+ * responds.
  */
 
 /**
- * Who leads. That is a process, because a process that starts again has forgotten what it wrote, and a store, because a node may
- * get a new disk.
+ * A leader's identity. It includes the process because a restart forgets earlier writes, and the store because a node may get a new
+ * disk.
  */
 export interface Leader {
-  /** The replica id of its store. */
+  /** The store's replica ID. */
   readonly store: number;
-  /** When the process began, in microseconds since 1970. */
+  /** The process's start time, in microseconds since the Unix epoch. */
   readonly process: number;
 }
 
 export interface PartitionPromise {
-  /** 0: none was ever promised. */
+  /** The promised ballot, or 0. */
   readonly round: number;
-  /** The leader of that round. `undefined`: the owner has only met the round in a call, and does not know its leader. */
+  /** The ballot's leader. Undefined if the acceptor learned of the ballot from a read or write instead of a prepare request. */
   readonly leader: Leader | undefined;
   /** See `absentSince`. */
   readonly floor: number;
@@ -25,18 +25,18 @@ export interface PartitionPromise {
 
 export const noPromise: PartitionPromise = { round: 0, leader: undefined, floor: 0 };
 
-/** The promise after a process has asked for a round. `undefined`: the round is not granted. */
+/** Returns the promise after a prepare request, or `undefined` if the ballot is rejected. */
 export function promiseRound(
   before: PartitionPromise,
   round: number,
   leader: Leader,
 ): PartitionPromise | undefined {
   if (round > before.round) return { ...before, round, leader };
-  // The same question again.
+  // A retry from the same leader succeeds.
   return round === before.round && isSameLeader(before.leader, leader) ? before : undefined;
 }
 
-/** The promise after a call of this round was served. */
+/** Returns the promise after serving a call with this ballot. */
 export function withRound(before: PartitionPromise, round: number): PartitionPromise {
   return round > before.round ? { ...before, round, leader: undefined } : before;
 }

@@ -9,7 +9,7 @@ test('a later restore of the same backup starts above an earlier one', () => {
   expect(ballotBound(stampOf(3, 9), microsOf('2027-01-01T11:00:00Z'))).toBe(first + 60);
 });
 
-test('the known revision is passed with a margin, even if the clock is behind', () => {
+test('the bound exceeds the known revision by a margin, even if the clock is behind', () => {
   expect(revisionFloor(ballotBound(stampOf(7, 9), 0))).toBeGreaterThan(stampOf(1_007, 9));
 });
 

@@ -26,12 +26,12 @@ export function revisionFloor(roundsFrom: number | undefined): number {
   return roundsFrom ? stampOf(roundsFrom + 1, 0) : 0;
 }
 
-/** Whether a revision comes from `revisionFloor`. The revisions of writes never start a ballot's range. */
+/** Returns true if a revision comes from `revisionFloor`. A write never gets the first number of a ballot's range. */
 export function isRevisionFloor(revision: number): boolean {
   return revision % stampsPerRound === 0;
 }
 
-/** The lower bound for ballots that leaves `revision` behind, and all revisions that probably followed it. */
+/** Returns a lower bound for ballots that is past `revision` and all revisions that are likely to have followed it. */
 export function ballotBound(revision: number, nowMicros: number): number {
   const byClock = Math.min(clockBoundMax, Math.floor((nowMicros - originMicros) / microsPerBallot));
   return Math.min(boundMax, Math.max(byClock, roundOf(revision) + ballotMargin));

@@ -9,12 +9,12 @@ const total = (writer: number, sequence: number, sum: number, path: Path = visit
   ...{ path, type: 'runningTotal', writer, sequence, total: BigInt(sum) },
 });
 
-/** A key that is updated with stamps from 101 on. */
+/** A key whose version numbers start at 101. */
 class Key {
   value: Uint8Array | undefined;
   #stamp = 100;
 
-  /** Returns what became of the changes. */
+  /** Returns the outcome of the update. */
   update(...changes: readonly ContentChange[]): string {
     this.#stamp++;
     const before = { value: this.value, revision: this.#stamp - 1 };
@@ -29,7 +29,7 @@ class Key {
   }
 }
 
-test('a counter adds what is new in a total', () => {
+test('a counter adds only the uncounted part of a total', () => {
   const key = new Key();
   expect(key.update(total(0, 0, 0))).toBe('updated');
   expect(key.shown).toEqual([0n]);
@@ -43,7 +43,7 @@ test('a counter adds what is new in a total', () => {
   expect(key.update(total(7, 1, 5))).toBe('writer-expired');
 });
 
-test('what removes the counter removes the totals', () => {
+test('removing the counter removes its totals', () => {
   const key = new Key();
   const other: Path = [Buffer.from('other')];
   key.update(total(0, 0, 0), total(0, 0, 0, other));
@@ -56,7 +56,7 @@ test('what removes the counter removes the totals', () => {
   expect(key.value).toBeUndefined();
 });
 
-test('of too many clients the one that has been idle longest is forgotten', () => {
+test('evicts the least recently active client when the table is full', () => {
   const key = new Key();
   key.update(total(0, 0, 0));
   key.update(total(0, 0, 0));
@@ -69,7 +69,7 @@ test('of too many clients the one that has been idle longest is forgotten', () =
   expect(key.shown).toEqual([6n]);
 });
 
-test('totals that come late, repeatedly and in any order give the sum of the newest ones', () => {
+test('late, duplicate and reordered totals add up to the sum of the newest ones', () => {
   const messages = fc.array(fc.record({ client: fc.nat(2), sequence: fc.integer({ min: 1, max: 9 }) }));
   fc.assert(
     fc.property(messages, (sent) => {
@@ -88,7 +88,7 @@ test('totals that come late, repeatedly and in any order give the sum of the new
   );
 });
 
-test('the bytes of the rows are fixed for ever', () => {
+test('the encoding of the rows is stable', () => {
   const key = new Key();
   key.update(total(0, 0, 0));
   key.update(total(101, 2, -1));

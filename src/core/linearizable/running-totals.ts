@@ -1,12 +1,12 @@
 /**
- * Running totals: a client sends the sum of all that it has added to a counter so far, and the counter adds what it has not
- * counted yet. So a message that comes late or twice changes nothing, however much time has passed.
+ * Idempotent counter updates. A client sends the sum of everything it has added so far, and the counter adds only the part that it
+ * hasn't counted yet. A late or duplicate message therefore has no effect, however much time has passed.
  *
- * The totals are stored beside their counter, in a register that readers never see: its last name is empty, and it counts as
- * removed. Earlier releases drop this register when they next update the key. The clients are then refused, and start again.
+ * The totals are stored next to the counter in a hidden register, whose last path element is empty and which counts as removed.
+ * Earlier releases drop this register when they next update the key. Clients are then rejected and start over.
  *
- * Each client has a row of 24 bytes in it: u64 writer, u64 sequence, i64 total. The row that was used last is the last one. This
- * form may not change.
+ * Each client has a 24-byte row: u64 writer, u64 sequence, i64 total. The most recently used row is last. This format must not
+ * change.
  */
 
 import type { Write } from '../crdt/data-type.ts';
@@ -23,20 +23,20 @@ import type { Assignment } from '../crdt/lww-register.ts';
 import { linearizableWriter } from './linearizable-record.ts';
 
 export interface TotalChange {
-  /** Of the counter. */
+  /** The counter's path. */
   readonly path: Path;
   readonly type: 'runningTotal';
-  /** The stamp of the update that made the client's row. 0: the client has none yet, and adds nothing. */
+  /** The version number of the update that created the client's row. 0 registers a new client and adds nothing. */
   readonly writer: number;
-  /** Of the client's calls. A greater one replaces what is known. */
+  /** The client's sequence number. A higher number replaces the stored total. */
   readonly sequence: number;
   readonly total: bigint;
 }
 
 export type TotalRejection =
-  /** The client has no row. An earlier attempt may have been counted when it had one. */
+  /** The client has no row. An earlier attempt may have been counted before the row was evicted. */
   | { readonly kind: 'writer-expired' }
-  /** A call with this sequence had another total. */
+  /** An earlier call with this sequence number had a different total. */
   | { readonly kind: 'other-total' };
 
 export type CountedTotal =
@@ -44,14 +44,14 @@ export type CountedTotal =
   | { readonly kind: 'counted-before' }
   | TotalRejection;
 
-/** A counter remembers so many clients. */
+/** The number of clients that a counter remembers. */
 export const writersMax = 4_096;
 
 const rowLength = 24;
 const noRows = new Uint8Array(0);
 const noName = new Uint8Array(0);
 
-/** `stamp`: that of the record which is being made. It names a new client. */
+/** `stamp` is the version number of the new record. It becomes the writer ID of a new client. */
 export function countTotal(fields: Fields, asked: TotalChange, write: Write, stamp: number): CountedTotal {
   const { path, writer, sequence, total } = asked;
   const place = { path: [...path, noName], type: 'assign' } as const;
@@ -69,7 +69,7 @@ export function countTotal(fields: Fields, asked: TotalChange, write: Write, sta
   return counted(fields, asked, write, { place, rows: kept, amount: total - before });
 }
 
-/** Whether the field holds totals, and is kept though nobody is shown it. */
+/** Returns true for the hidden register of totals, which is kept even though it counts as removed. */
 export function isTotals(field: Field): boolean {
   return field.type === 'assign' && !exists(field) && field.path.at(-1)?.length === 0;
 }
@@ -89,7 +89,7 @@ function rowsOf(field: Field | undefined): Uint8Array {
   return (field?.state as readonly Assignment[] | undefined)?.[0]?.value ?? noRows;
 }
 
-/** -1: there is none. */
+/** Returns the byte offset of the writer's row, or -1. */
 function findRow(rows: Uint8Array, writer: number): number {
   const view = viewOf(rows);
   const wanted = BigInt(writer);
@@ -98,7 +98,7 @@ function findRow(rows: Uint8Array, writer: number): number {
   return -1;
 }
 
-/** Adds a row at the end. It replaces the one at `before`. -1: it replaces none, or the first one where there are too many. */
+/** Appends a row and removes the row at offset `before`. If `before` is -1, evicts the oldest row only when the table is full. */
 function withRow(
   rows: Uint8Array,
   before: number,

@@ -25,7 +25,7 @@ const shownBy = (owner: number, record: LinearizableRecord | undefined): ShownSt
 
 const clockAt = (nowMicros: number, ageMs = 0) => ({ wallMicros: () => nowMicros, ageMs: () => ageMs });
 
-/** Plays the owners: `answers` are given one after the other. Returns what they were asked, and the outcome. */
+/** Simulates the acceptors with scripted responses. Returns the calls that they received, and the outcome. */
 function play(
   lead: Leadership,
   request: KeyRequest,
@@ -45,12 +45,12 @@ function play(
     asked.push(step.value);
     step = steps.next(response);
   }
-  if (step.done !== true) expect.fail(`the owners are asked once more: ${step.value.kind}`);
+  if (step.done !== true) expect.fail(`unexpected call to the acceptors: ${step.value.kind}`);
   lead.release('k');
   return { asked, served: step.value };
 }
 
-test('a new leader asks for the key once, and its writes take one round trip from then on', () => {
+test('a new leader reads the key once, and then writes it in one round trip', () => {
   const lead = new Leadership(2, groups);
   const first = play(lead, put, [[shownBy(1, found), shownBy(2, found)], []]);
   expect(first.asked.map(({ kind }) => kind)).toEqual(['read', 'write']);
@@ -62,13 +62,13 @@ test('a new leader asks for the key once, and its writes take one round trip fro
   expect(lead.keyCount).toBe(0);
 });
 
-test('what a majority holds is shown as it is, and the question for it has confirmed the round', () => {
+test('returns a committed record without rewriting it, and the read confirms the ballot', () => {
   const { asked, served } = play(new Leadership(2, groups), read, [[shownBy(1, found), shownBy(3, found)]]);
   expect(asked).toEqual([{ kind: 'read' }]);
   expect(served).toEqual({ kind: 'unchanged', state: found });
 });
 
-test('what fewer hold is written again under a new stamp before it is shown', () => {
+test('rewrites an uncommitted record with a new version number before returning it', () => {
   const responses = [[shownBy(1, found), shownBy(3, undefined)], []];
   const { asked, served } = play(new Leadership(2, groups), read, responses);
   const record = { ...found, stamp: stampOf(2, 1) };
@@ -76,7 +76,7 @@ test('what fewer hold is written again under a new stamp before it is shown', ()
   expect(served).toMatchObject({ kind: 'unchanged', state: { revision: found.revision } });
 });
 
-test('what the leader has written itself is shown when a majority has confirmed its round', () => {
+test('confirms the ballot before returning a record that the leader wrote', () => {
   const own = { ...found, stamp: stampOf(2, 9) };
   const lead = new Leadership(2, groups);
   expect(play(lead, read, [[]], { own })).toEqual({
@@ -86,11 +86,11 @@ test('what the leader has written itself is shown when a majority has confirmed 
   expect(lost.served).toEqual({ kind: 'failed', isSent: false });
 });
 
-test('a value whose time is over is deleted before anybody is told that it is gone', () => {
+test('commits the deletion of an expired value before reporting it as absent', () => {
   const responses = [[shownBy(1, found), shownBy(2, found)], []];
   const { asked, served } = play(new Leadership(2, groups), read, responses, { nowMicros: 100, ageMs: 1 });
   expect(asked.map(({ kind }) => kind)).toEqual(['read', 'write']);
-  // It has a revision of its own: a client that had seen the value must not take the key for unchanged.
+  // The deletion has its own revision, so a client that saw the value can tell that the key changed.
   expect(served).toMatchObject({ state: { value: undefined, revision: stampOf(2, 1) } });
 });
 
@@ -130,7 +130,7 @@ test.each([120 * second, -120 * second])(
   },
 );
 
-test('a write that got no majority is uncertain, and is made certain before the key is shown', () => {
+test('a write without a majority has an unknown outcome, and is committed before the next read returns', () => {
   const lead = new Leadership(2, groups);
   const lost = play(lead, put, [[shownBy(1, undefined), shownBy(2, undefined)], undefined]);
   expect(lost.served).toEqual({ kind: 'failed', isSent: true });
@@ -141,7 +141,7 @@ test('a write that got no majority is uncertain, and is made certain before the 
   expect(lead.keyCount).toBe(0);
 });
 
-test('a reader waits for the write that is under way', () => {
+test('a read waits for the in-flight write', () => {
   const lead = new Leadership(2, groups);
   const key = lead.use('k', () => undefined);
   const writer = serveRequest(lead, key, put, clockAt(50));
@@ -150,12 +150,12 @@ test('a reader waits for the write that is under way', () => {
   const reader = serveRequest(lead, key, read, clockAt(50));
   expect(reader.next().value).toEqual({ kind: 'wait', stamp: stampOf(2, 1) });
   expect(writer.next([]).done).toBe(true);
-  // The write began before the read, so it has confirmed nothing.
+  // The write started before the read, so it doesn't confirm the ballot.
   expect(reader.next([]).value).toEqual({ kind: 'confirm' });
   expect(reader.next([]).value).toMatchObject({ kind: 'unchanged', state: { value: Uint8Array.of(2) } });
 });
 
-test('nothing is written where the owners do not answer', () => {
+test('writes nothing if the acceptors do not respond', () => {
   const { asked, served } = play(new Leadership(2, groups), put, [undefined]);
   expect(asked).toEqual([{ kind: 'read' }]);
   expect(served).toEqual({ kind: 'failed', isSent: false });

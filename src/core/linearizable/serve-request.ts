@@ -1,5 +1,3 @@
-/** How a leader carries out the request of a client. */
-
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
 import { type Asking, latestState, settle, writeRecord } from './key-agreement.ts';
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
@@ -7,13 +5,13 @@ import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 
 export type ServedRequest =
-  /** `isReplayed`: by an earlier attempt at the same request. */
+  /** `isReplayed` is true if an earlier attempt applied the write. */
   | { readonly kind: 'written'; readonly revision: number; readonly isReplayed: boolean }
-  /** The answer to a read, or the state in which the condition is false. */
+  /** The result of a read, or the state that failed the condition. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord }
   /** See `RequestDecision`. */
   | { readonly kind: 'forgotten' | 'id-reused' }
-  /** `isSent`: the write may still happen. */
+  /** If `isSent` is true, the write may still take effect. */
   | { readonly kind: 'failed'; readonly isSent: boolean };
 
 const notSent: ServedRequest = { kind: 'failed', isSent: false };
@@ -25,7 +23,7 @@ export function* serveRequest(
   request: KeyRequest,
   clock: ExpiryClock,
 ): Asking<ServedRequest> {
-  // When the owners are asked for the key anyway, their answers also say that the round stands.
+  // If the key has to be read from the acceptors anyway, their responses also confirm the ballot.
   const isConfirmed = key.latest === undefined;
   if ((yield* latestState(lead, key)) === undefined) return notSent;
   if (request.joins === true) {
@@ -33,9 +31,9 @@ export function* serveRequest(
     if (turn.kind === 'made') return { kind: 'written', revision: turn.revision, isReplayed: false };
     if (turn.kind === 'failed') return turn;
   }
-  // Others may have written it while this request waited.
+  // Other requests may have written the key while this one waited.
   const latest = key.latest as LinearizableRecord;
-  // From here to the write there is no `yield`, so no two requests start from the same state.
+  // There is no `yield` between here and the write, so no two writes build on the same state.
   const nowMicros = clock.wallMicros();
   let state = latest;
   let current = latest;
@@ -58,7 +56,7 @@ export function* serveRequest(
     case 'unchanged': {
       const how = yield* settle(lead, key, state);
       if (how === undefined) return notSent;
-      // A later leader may have written since the request came.
+      // A newer leader may have written the key since the request arrived.
       if (!isConfirmed && how === 'held' && (yield { kind: 'confirm' }) === undefined) return notSent;
       return { kind: 'unchanged', state };
     }
@@ -68,7 +66,7 @@ export function* serveRequest(
   }
 }
 
-/** The deletion is a write of its own, with a revision of its own. It is sent when somebody has to be shown it. */
+/** Expires a value with a tombstone that has its own revision. The tombstone is replicated only when a client needs to see it. */
 function deleteExpired(
   lead: Leadership,
   key: LedKey,
@@ -89,21 +87,20 @@ function deleteExpired(
 }
 
 /*
- * While a leader writes a key, further updates of it wait, and are then made together in one record. So a popular counter needs
- * one round trip for up to 32 increments. Each update starts from the state that the one before it made, and has its own
- * revision.
+ * Updates that arrive during a write of the same key wait, and are then combined into one record. A hot counter therefore needs one
+ * round trip for up to 32 increments. Each update builds on the previous one and gets its own revision.
  */
 
 type Turn =
-  /** Nobody has made the request. */
+  /** The request was not batched and has to do its own write. */
   | { readonly kind: 'own' }
-  /** It was made with another one, and a majority holds that. */
+  /** The request was committed in another request's batch. */
   | { readonly kind: 'made'; readonly revision: number }
   | { readonly kind: 'failed'; readonly isSent: boolean };
 
 const own: Turn = { kind: 'own' };
 
-/** Waits for the write that is under way, if there is one and others may still come along. */
+/** Waits for the in-flight write, if there is one and the next batch has room. */
 function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest): Asking<Turn> {
   if (key.writing === undefined || key.waiting.length + 1 >= lead.options.requestsMax) return own;
   const waiting: WaitingRequest = { request, made: undefined };
@@ -119,22 +116,22 @@ function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest): Askin
 }
 
 /**
- * Makes the waiting requests, one after the other, starting from `record`, and returns what the last one made. Requests that
- * change nothing stay waiting: each learns the reason when its own turn comes.
+ * Applies the waiting requests in order on top of `record`, and returns the final record. Requests that change nothing stay in the
+ * queue, and each finds out why when it runs on its own.
  */
 function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRules): LinearizableRecord {
   if (key.waiting.length === 0) return record;
   let latest = record;
   const made = new Map<WaitingRequest, LinearizableRecord>();
   for (const waiting of key.waiting) {
-    // A record remembers no more ids than these.
+    // A record can't remember any more request IDs.
     if (made.size + 1 >= rules.requestsMax) break;
     const decision = decideRequest(latest, waiting.request, rules);
     if (decision.kind !== 'write') continue;
     latest = decision.record;
     made.set(waiting, latest);
   }
-  // Not earlier: if one of them throws, none may count as made.
+  // Do this last, so that no request counts as applied if one of them throws.
   for (const [waiting, its] of made) waiting.made = its;
   key.waiting = key.waiting.filter((waiting) => waiting.made === undefined);
   return latest;

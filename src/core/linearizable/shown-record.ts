@@ -1,5 +1,3 @@
-/** Shows records of linearizable keys in the form of all other records, for everything that shows records to people. */
-
 import type { Crc32 } from '../binary.ts';
 import { emptyClock } from '../causality/clocks.ts';
 import type { VersionedRecord } from '../causality/record.ts';
@@ -9,7 +7,10 @@ import { decodeContent } from './key-content.ts';
 import { clockOfRevision, dotOfRevision, type LinearizableRecord } from './linearizable-record.ts';
 import { decodeLinearizableRecord, isLinearizableRecord } from './linearizable-record-codec.ts';
 
-/** With one version at most, whose dot is the revision. Throws MalformedError. */
+/**
+ * Converts a linearizable record to an ordinary one for display. It has at most one version, whose dot is the revision. Throws
+ * MalformedError.
+ */
 export function shownRecord({ revision, writtenAt, expiresAt, value }: LinearizableRecord): VersionedRecord {
   const clock = clockOfRevision(revision);
   const dot = dotOfRevision(revision);
@@ -31,7 +32,7 @@ export function shownRecord({ revision, writtenAt, expiresAt, value }: Lineariza
   return { clock, versions: [version] };
 }
 
-/** Decodes a record of any key. `crc32`: as `decodeRecord` says. Throws MalformedError. */
+/** Decodes a record from any kind of bucket. See `decodeRecord` for `crc32`. Throws MalformedError. */
 export function decodeShownRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord {
   return isLinearizableRecord(bytes)
     ? shownRecord(decodeLinearizableRecord(bytes, crc32))

@@ -1,26 +1,24 @@
 /**
- * Rounds and stamps. A process takes a round to lead a partition, like a ballot in Paxos. Each record that it writes gets the
- * next stamp of that round.
+ * Ballots (`round`) and version numbers (`stamp`). A process wins a ballot to lead a partition, and gives each record that it
+ * writes the ballot's next version number. Version numbers are unique within a partition, and a higher ballot produces only higher
+ * numbers.
  *
- * - No two records of a partition have the same stamp.
- * - A greater round gives only greater stamps.
- *
- * Stamps are stored and sent, so these numbers may not change.
+ * Version numbers are stored and sent to peers, so these constants must not change.
  */
 
 import { assert } from '../assert.ts';
 
 export const stampsPerRound: number = 2 ** 26;
 
-/** Contexts have room for stamps of 52 bits. */
+/** Contexts have room for 52-bit version numbers. */
 export const roundMax: number = 2 ** 26 - 1;
 
 export function stampOf(round: number, counter: number): number {
-  assert(round <= roundMax && counter < stampsPerRound, 'a stamp is of its own round');
+  assert(round <= roundMax && counter < stampsPerRound, 'the ballot and counter are in range');
   return round * stampsPerRound + counter;
 }
 
-/** The round in which a record was written. 0: of the stamp of a key that has no record. */
+/** Returns the ballot in which a record was written, or 0 for a key without a record. */
 export function roundOf(stamp: number): number {
   return Math.floor(stamp / stampsPerRound);
 }

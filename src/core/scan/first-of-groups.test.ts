@@ -6,7 +6,7 @@ import { endOfGroup, firstOfGroups, groupsOf, isInRange, isOfGroup, rangeBehind 
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 2 });
 
-test('every group with a key that has a value is found once, whatever the length of the pages', () => {
+test('finds every group with a live key exactly once, for any page size', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ group: bytes, key: fc.uint8Array({ maxLength: 2 }), isLive: fc.boolean() })),
@@ -42,7 +42,7 @@ test('every group with a key that has a value is found once, whatever the length
   );
 });
 
-test('the range of the groups has no key without one, and the end of a group names it', () => {
+test('the range of groups excludes ungrouped keys, and the end of a group belongs to that group', () => {
   const range = groupsOf('shop');
   expect(isOfGroup(range)).toBe(false);
   expect(isInRange(range, recordKeyOf('shop', new Uint8Array(1_024).fill(0xff)))).toBe(false);

@@ -1,45 +1,45 @@
 /**
- * Joins what several replicas list of one range. Each sends a page: its records in the order of their keys, up to where the page was full.
- * Behind the end of the shortest page some replica may hold what its page had no room for, so nothing of that is settled.
+ * Joins the pages that several replicas return for one range. Each page lists records in key order until it is full. Nothing past
+ * the end of the shortest page is complete, because that replica may hold more records.
  *
- * Laws (test/property/joined-pages.test.ts): up to `through` every key that a page lists comes once, in that order, and no other key does.
- * A page that reached the end of the range sets no bound.
+ * Invariants (test/property/joined-pages.test.ts): up to `through`, every listed key appears exactly once and in order, and no
+ * other key appears. A page that reached the end of the range sets no bound.
  */
 
 import { compareBytes } from '../bytes.ts';
 
-/** One record of a page. */
 export interface ListedRecord {
   readonly key: Uint8Array;
-  /** Equal records have equal digests. `undefined`: the record is damaged, and equals nothing. */
+  /** Equal records have equal digests. Undefined for a corrupt record, which never equals another. */
   readonly digest: string | undefined;
-  /** Whether a reader of this replica would find a value now. */
+  /** True if a read from this replica would currently find a value. */
   readonly isLive: boolean;
 }
 
-/** What one replica lists of a range. */
 export interface ListedPage<Listed extends ListedRecord = ListedRecord> {
   readonly records: readonly Listed[];
-  /** The last key that the replica has looked at, listed or not. `undefined`: it has reached the end of the range. */
+  /** The last key that the replica examined, whether or not it is listed. Undefined at the end of the range. */
   readonly through: Uint8Array | undefined;
 }
 
-/** What all pages together say of a key. */
 export type JoinedRecord<Listed extends ListedRecord = ListedRecord> =
   /** All replicas hold this record. */
   | { readonly kind: 'equal'; readonly record: Listed }
-  /** They differ, and have to be read. `mayBeLive`: false if only one holds anything, and that is no value. */
+  /**
+   * The replicas differ, so the key must be read. `mayBeLive` is false if only one replica has a record and that record has no
+   * value.
+   */
   | { readonly kind: 'differ'; readonly key: Uint8Array; readonly mayBeLive: boolean };
 
 export interface JoinedPages<Listed extends ListedRecord = ListedRecord> {
   readonly records: readonly JoinedRecord<Listed>[];
-  /** All keys up to this one are settled. `undefined`: all of the range. */
+  /** The result is complete up to and including this key. Undefined if it covers the whole range. */
   readonly through: Uint8Array | undefined;
 }
 
 type Order = typeof compareBytes;
 
-/** Joins at least one page. Records that are equal are taken from the first. `order`: that of the keys in all pages. */
+/** Joins pages that are all sorted by `order`. When the replicas agree, the record comes from `first`. */
 export function joinPages<Listed extends ListedRecord>(
   first: ListedPage<Listed>,
   others: readonly ListedPage[],
@@ -74,7 +74,7 @@ function settled<Listed extends ListedRecord>(record: Listed): JoinedRecord<List
   return { kind: 'differ', key: record.key, mayBeLive: true };
 }
 
-/** What a damaged record was is not known. */
+/** A corrupt record may have held a value. */
 function mayBeLive({ digest, isLive }: ListedRecord): boolean {
   return isLive || digest === undefined;
 }

@@ -4,7 +4,7 @@ import { compareBytes } from '../bytes.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../layout/record-key.ts';
 import { allKeys, isInRange, isOfGroup, rangeBehind, rangeThrough, recordRangeOf } from './key-range.ts';
 
-/** Few different bytes, among them the greatest, so that prefixes and bounds often meet keys. */
+/** A small alphabet that includes 0xff, so that prefixes and bounds often match keys. */
 const bytes = fc
   .array(fc.constantFrom(0, 1, 97, 254, 255), { maxLength: 4 })
   .map((all) => Uint8Array.from(all));
@@ -44,7 +44,7 @@ test('a record key splits its range in two', () => {
   );
 });
 
-test('a range of a group has keys of that group only; one without bounds has all keys of the bucket', () => {
+test('a group range covers only that group, and an unbounded range covers the whole bucket', () => {
   fc.assert(
     fc.property(keys, keys, bytes, bytes, (group, other, key, prefix) => {
       const range = recordRangeOf('b', { ...allKeys, group, prefix });

@@ -1,38 +1,37 @@
 /**
- * Some keys of one bucket, as requests name them (`KeyRange` in types.proto), and where their records lie. Storage orders the records of a
- * partition by record key, so a range of keys is one range of record keys, the same in every partition.
+ * Maps a request's key range (`KeyRange` in types.proto) to record keys. Storage sorts each partition by record key, so a key range
+ * is a single range of record keys that is the same in every partition.
  */
 
 import { compareBytes, equalBytes } from '../bytes.ts';
 import type { PartitionId } from '../identity.ts';
 import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../layout/record-key.ts';
 
-/** Which keys of a bucket are meant. Empty bytes set no bound. */
+/** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {
-  /** Only keys of this group; empty: only those without one. Missing: the same, but without any bound all keys of the bucket. */
+  /**
+   * Selects the keys of this group, or the ungrouped keys if empty. Undefined is like empty, but selects the whole bucket if there
+   * are no bounds.
+   */
   readonly group?: Uint8Array | undefined;
-  /** Only keys that begin with these bytes. */
   readonly prefix: Uint8Array;
-  /** Only this key and those after it. */
+  /** Inclusive. */
   readonly start: Uint8Array;
-  /** Only keys before this one. */
+  /** Exclusive. */
   readonly end: Uint8Array;
 }
 
-/** Record keys from `from` on and before `to`. There are none if `to` is not greater. */
+/** The record keys from `from` (inclusive) to `to` (exclusive). The range is empty unless `to` is greater. */
 export interface RecordRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;
-  /** Whether it is read from its last key to its first. */
   readonly reverse?: boolean;
 }
 
 const noBytes = new Uint8Array(0);
 
-/** All keys of a bucket. */
 export const allKeys: KeyRange = { prefix: noBytes, start: noBytes, end: noBytes };
 
-/** Where the records of these keys lie in every partition. Those of a group lie in one. */
 export function recordRangeOf(bucket: string, { group, prefix, start, end }: KeyRange): RecordRange {
   if (group === undefined && prefix.length + start.length + end.length === 0) return recordKeysOf(bucket);
   const recordKey = (key: Uint8Array): Uint8Array =>
@@ -49,25 +48,24 @@ export function recordRangeOf(bucket: string, { group, prefix, start, end }: Key
   };
 }
 
-/** Whether all keys of the range are of one group, so that they lie in one partition: that of `from`. */
+/** Returns true if the range is within one key group, and therefore within the partition of `from`. */
 export function isOfGroup({ from }: RecordRange): boolean {
   return placingPart(from) !== from;
 }
 
 /**
- * How much of the range is done, from 0 to 1, when all partitions before this one are. A group lies in one partition, so nothing is known of it
- * before its end.
+ * Returns the progress, from 0 to 1, at the start of this partition. A key group is in one partition, so its progress stays 0 until
+ * the end.
  */
 export function fractionDone(range: RecordRange, partition: PartitionId, partitions: number): number {
   return isOfGroup(range) ? 0 : partition / partitions;
 }
 
-/** Whether the record of this key is in the range. */
 export function isInRange({ from, to }: RecordRange, recordKey: Uint8Array): boolean {
   return compareBytes(from, recordKey) <= 0 && compareBytes(recordKey, to) < 0;
 }
 
-/** Compares record keys in the order in which the range is read. */
+/** Returns the comparator for the range's scan order. */
 export function orderOf({ reverse }: RecordRange): typeof compareBytes {
   return reverse === true ? descending : compareBytes;
 }
@@ -76,7 +74,7 @@ function descending(a: Uint8Array, b: Uint8Array): number {
   return compareBytes(b, a);
 }
 
-/** What is left of a range behind a record key, in the order in which it is read. */
+/** Returns the rest of a range after a record key, in scan order. */
 export function rangeBehind(range: RecordRange, recordKey: Uint8Array): RecordRange {
   const { from, to } = range;
   if (range.reverse === true) return { ...range, to: compareBytes(recordKey, to) < 0 ? recordKey : to };
@@ -84,30 +82,33 @@ export function rangeBehind(range: RecordRange, recordKey: Uint8Array): RecordRa
   return { from: compareBytes(next, from) < 0 ? from : next, to };
 }
 
-/** The part of a range up to a record key that lies in it, with that key. */
+/** Returns the part of a range up to and including a record key, which must be in the range. */
 export function rangeThrough(range: RecordRange, recordKey: Uint8Array): RecordRange {
   if (range.reverse === true) return { ...range, from: recordKey };
   return { from: range.from, to: nextRecordKey(recordKey) };
 }
 
-/** The last key of a range that `rangeThrough` has made. */
+/** Returns the last key of a range created by `rangeThrough`. */
 export function lastOfThrough({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to.subarray(0, -1);
 }
 
-/** A record key behind which nothing is left of the range. */
+/** Returns a record key for which `rangeBehind` is empty. */
 export function endOfRange({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to;
 }
 
-/** The least bytes that are greater. */
+/** Returns the key's immediate successor in byte order. */
 function nextRecordKey(recordKey: Uint8Array): Uint8Array {
   const next = new Uint8Array(recordKey.length + 1);
   next.set(recordKey);
   return next;
 }
 
-/** The least bytes that are greater than all that begin with these. Every record key has a byte below 255: that behind its bucket. */
+/**
+ * Returns the exclusive upper bound of all keys with this prefix. The byte after the bucket name is below 255, so the bound always
+ * exists.
+ */
 function behindPrefix(recordKey: Uint8Array): Uint8Array {
   let length = recordKey.length;
   while (recordKey[length - 1] === 0xff) length--;
@@ -116,28 +117,25 @@ function behindPrefix(recordKey: Uint8Array): Uint8Array {
   return behind;
 }
 
-/*
- * Lists the groups of a bucket rather than their keys. Of each group the first key that is found stands for all, and the scan goes on behind the
- * last key that the group could have.
- */
+/* To list a bucket's key groups, a scan returns the first key of each group and then skips past the group's last possible key. */
 
-/** Longer than all keys. */
+/** A suffix that sorts after every valid key. */
 const beyondKeys = new Uint8Array(1_025).fill(0xff);
 
-/** Where the records of all keys with a group lie in every partition. */
+/** Returns the range that contains all grouped keys of a bucket. */
 export function groupsOf(bucket: string): RecordRange {
   const { from, to } = recordKeysOf(bucket);
   return { from: joined(from, beyondKeys), to };
 }
 
-/** Behind all keys of a record key's group, and before those of the next one. It names the group, as they do. */
+/** Returns a record key in the same group that sorts after all of the group's keys and before the next group. */
 export function endOfGroup(recordKey: Uint8Array): Uint8Array {
   return joined(placingPart(recordKey), beyondKeys);
 }
 
 /**
- * `keys`: those that were found, in ascending order, up to `through` (`undefined`: to the end). Returns the first of each group, and where the
- * scan goes on.
+ * Returns the first key of each group and the position to resume from. `keys` are ascending and cover the range up to `through`, or
+ * to its end.
  */
 export function firstOfGroups<Found extends { readonly recordKey: Uint8Array }>(
   keys: readonly Found[],
@@ -150,7 +148,7 @@ export function firstOfGroups<Found extends { readonly recordKey: Uint8Array }>(
     if (last === undefined || !equalBytes(last, group)) found.push(key);
     last = group;
   }
-  // Of a group in which only deletions were met so far, the next key may have a value.
+  // Don't skip a group that has shown only tombstones so far, because its next key may have a value.
   const isFound = last !== undefined && through !== undefined && equalBytes(last, placingPart(through));
   return { found, through: isFound && through !== undefined ? endOfGroup(through) : through };
 }

@@ -1,4 +1,4 @@
-/** Whether a key has a value, told by the bytes of its record. Scans ask this of every record, so they are decoded only where it takes that. */
+/** Scans run this check on every record, so it decodes the record only when necessary. */
 
 import { isLive, type VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
@@ -7,12 +7,14 @@ import { isLinearizableRecord } from '../linearizable/linearizable-record-codec.
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 
-/** Whether a reader finds a value in the record now. The bytes must have passed a checksum. Throws MalformedError. */
+/**
+ * Returns true if a read would currently find a value in the record. The bytes must have passed a checksum. Throws MalformedError.
+ */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
   if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;
-  // The clock may be behind that of the node which made a deletion, so its time does not count.
+  // Ignore a tombstone's timestamp, because this clock may be behind that of the node that wrote it.
   if (death.ttlMicros === 0 || death.deadSinceMicros <= nowMicros) return false;
   return hasLiveValue(decodeRecord(bytes), nowMicros);
 }

@@ -30,7 +30,7 @@ function problemOf(token: Uint8Array, of = scope, reader = tokens): string {
   return 'none';
 }
 
-test('a token says where the scan goes on, and has at most 2 KiB', () => {
+test('a token round-trips and is at most 2 KiB', () => {
   const longest = {
     ...state,
     position: { ...state.position, after: new Uint8Array(64 + 1 + 1_024).fill(7) },
@@ -43,14 +43,14 @@ test('a token says where the scan goes on, and has at most 2 KiB', () => {
   }
 });
 
-test('a token of this form is read for as long as there are clusters', () => {
+test('the token format is stable', () => {
   const token = '016bb88107700e77a311c0843d8080808080200562006b6579';
   expect(Buffer.from(tokens.encode(state, scope)).toString('hex').slice(0, -8)).toBe(token);
 });
 
-test('a token is refused by another request, another cluster, and when it is damaged', () => {
+test('rejects a token that is corrupt or from another request or cluster', () => {
   const token = tokens.encode(state, scope);
-  expect(problemOf(token, tokens.scopeOf(text('all keys of c')))).toContain('something else');
+  expect(problemOf(token, tokens.scopeOf(text('all keys of c')))).toContain('a different request');
   const other = tokensOf('other');
   expect(problemOf(token, other.scopeOf(text('all keys of b')), other)).toContain('another cluster');
   expect(problemOf(new Uint8Array(2_049))).toContain('2,049 bytes');
@@ -58,9 +58,9 @@ test('a token is refused by another request, another cluster, and when it is dam
     fc.property(fc.nat(token.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
       const corrupt = token.slice();
       corrupt[at] = (corrupt[at] as number) ^ change;
-      expect(problemOf(corrupt)).toContain('is damaged');
+      expect(problemOf(corrupt)).toContain('is corrupt');
     }),
   );
   for (let length = 0; length < token.length; length++)
-    expect(problemOf(token.subarray(0, length))).toContain('is damaged');
+    expect(problemOf(token.subarray(0, length))).toContain('is corrupt');
 });

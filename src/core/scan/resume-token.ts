@@ -1,25 +1,25 @@
 /**
- * Where a scan goes on. A token names a partition and the last record key that was done in it, and no node: partitions never change, so the
- * token is good on every node, and after every change of owners. Its place (see stream-tokens.ts):
+ * A scan's resume token. It identifies a partition and a record key, but no node. Partitions never change, so the token is valid on
+ * every node and across membership changes. Its payload (see stream-tokens.ts):
  *
  *     varint      partition
- *     varint      rows answered so far
+ *     varint      rows returned so far
  *     varint      bytes of their keys and values
- *     varint length, record key                  the last one that was done in the partition; empty: none
+ *     varint length, record key                  the last key scanned in the partition, or empty
  */
 
 import { MalformedError } from '../binary.ts';
 import { type PartitionId, partitionId } from '../identity.ts';
 import type { StreamTokens, TokenForm } from './stream-tokens.ts';
 
-/** A place in the order of a scan: partition by partition, in each by record key. */
+/** A position in scan order, which is by partition and then by record key. */
 export interface ScanPosition {
   readonly partition: PartitionId;
-  /** The last record key that was done there. `undefined`: none. */
+  /** The last record key scanned in the partition, if any. */
   readonly after: Uint8Array | undefined;
 }
 
-/** A place, and what the scan had answered up to there. */
+/** A position, and the totals returned up to that position. */
 export interface ScanState {
   readonly position: ScanPosition;
   readonly rows: number;
@@ -30,7 +30,6 @@ export type ScanTokens = StreamTokens<ScanState>;
 
 const noBytes = new Uint8Array(0);
 
-/** `partitions`: how many the cluster has. */
 export function scanTokenForm(partitions: number): TokenForm<ScanState> {
   return {
     format: 1,
@@ -48,7 +47,7 @@ export function scanTokenForm(partitions: number): TokenForm<ScanState> {
       const rows = reader.varint();
       const bytes = reader.varint();
       const after = reader.view(reader.varint());
-      if (partition >= partitions) throw new MalformedError('a partition that the cluster does not have');
+      if (partition >= partitions) throw new MalformedError('partition is out of range');
       const position = {
         partition: partitionId(partition),
         after: after.length === 0 ? undefined : after.slice(),

@@ -1,9 +1,9 @@
 /**
- * Tokens with which clients go on with a stream, through any node. All of them have this frame:
+ * Tokens that let clients resume a stream on any node. They all have this layout:
  *
  *     u8          format
- *     8 bytes     what the stream is about, hashed together with the cluster's id
- *     the place   as its `TokenForm` says
+ *     8 bytes     scope: a hash of the stream's target and the cluster ID
+ *     payload     the position, encoded by its `TokenForm`
  *     u32         CRC-32 of everything before it
  */
 
@@ -11,29 +11,29 @@ import { ByteMeter, ByteReader, type ByteSink, ByteWriter, type Crc32, Malformed
 import { equalBytes } from '../bytes.ts';
 import { grouped, invalid } from '../coordinator/failure.ts';
 
-/** How a place is written. Clients keep tokens for as long as they like, so another form needs another format. */
+/** The encoding of a position. Clients can keep tokens indefinitely, so a new encoding needs a new format number. */
 export interface TokenForm<Place> {
   readonly format: number;
-  /** Longer tokens are refused unread. */
+  /** Longer tokens are rejected without being parsed. */
   readonly bytesMax: number;
   readonly write: (place: Place, sink: ByteSink) => void;
   /** Throws MalformedError. */
   readonly read: (reader: ByteReader) => Place;
-  /** Where a token in another format goes on. Missing: it is refused. */
+  /** The position to use for a token in another format. If undefined, such tokens are rejected. */
   readonly otherwise?: Place;
 }
 
 const scopeLength = 8;
 const crcLength = 4;
 
-/** The tokens of one cluster for one kind of stream. */
+/** Encodes and decodes one cluster's tokens for one kind of stream. */
 export class StreamTokens<Place> {
   readonly #form: TokenForm<Place>;
   readonly #clusterId: Uint8Array;
   readonly #digest64: (bytes: Uint8Array) => Uint8Array;
   readonly #crc32: Crc32;
 
-  /** `clusterId`: its text as UTF-8. `digest64`: eight bytes of xxh64. */
+  /** `clusterId` is UTF-8, and `digest64` returns the eight bytes of xxh64. */
   constructor(
     form: TokenForm<Place>,
     clusterId: Uint8Array,
@@ -46,7 +46,7 @@ export class StreamTokens<Place> {
     this.#crc32 = crc32;
   }
 
-  /** What `encode` and `decode` ask for. `target`: bytes that are the same for every request that may go on here, and for no other. */
+  /** Returns the scope for `encode` and `decode`. Two requests must have the same `target` exactly if one may resume the other. */
   scopeOf(target: Uint8Array): Uint8Array {
     const bound = new Uint8Array(this.#clusterId.length + 1 + target.length);
     bound.set(this.#clusterId);
@@ -70,16 +70,16 @@ export class StreamTokens<Place> {
   decode(token: Uint8Array, scope: Uint8Array, field: string): Place {
     const { format, bytesMax, read, otherwise } = this.#form;
     const reject = (problem: string): Error =>
-      invalid(field, `${problem}. Begin again without a token`, 'resume-invalid');
+      invalid(field, `${problem}. Start again without a token`, 'resume-invalid');
     if (token.length > bytesMax)
       throw reject(`has ${grouped(token.length)} bytes; the limit is ${grouped(bytesMax)} bytes`);
     const end = token.length - crcLength;
     if (end < 1 + scopeLength || new ByteReader(token, end).u32() !== this.#crc32(token.subarray(0, end)))
-      throw reject('is damaged');
+      throw reject('is corrupt');
     const reader = new ByteReader(token, 0, end);
     const isKnown = reader.u8() === format;
     if (!equalBytes(reader.view(scopeLength), scope))
-      throw reject('belongs to a request for something else, or to another cluster');
+      throw reject('belongs to a different request or to another cluster');
     if (!isKnown) {
       if (otherwise === undefined) throw reject('comes from another release');
       return otherwise;
@@ -90,6 +90,6 @@ export class StreamTokens<Place> {
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
     }
-    throw reject('is damaged');
+    throw reject('is corrupt');
   }
 }

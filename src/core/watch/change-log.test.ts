@@ -21,7 +21,7 @@ function shownBehind(log: ChangeLog, position: number, max: number): (Change & {
   return shown;
 }
 
-test('the log shows what was added, in order and without a gap, for as far as it reaches back', () => {
+test('returns the retained changes in order and without gaps', () => {
   fc.assert(
     fc.property(changes, fc.nat(), fc.integer({ min: 1, max: 200 }), (all, from, max) => {
       const log = new ChangeLog(1, 64 * 1024);

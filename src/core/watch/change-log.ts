@@ -1,38 +1,37 @@
 /**
- * The changes of a node's records, in the order in which they happened: of each its partition and its key. The log is a ring in memory. When it
- * is full, the oldest changes make room for new ones. A reader is nothing but a position in it, so that readers who are slow cost nothing;
- * whoever was overtaken finds that the log does not reach back to its position any more.
+ * An in-memory ring buffer of a node's record changes, in order. Each entry is a partition and a key. A reader is just a position,
+ * so slow readers cost nothing. A reader that falls too far behind finds that its position has been overwritten.
  *
- * Laws (change-log.test.ts): positions count up from 1. The log holds the changes from `first` to `end` without a gap, and never more than
+ * Invariants (change-log.test.ts): positions count up from 1. The log holds every change from `first` to `end`, and never more than
  * `bytesMax` bytes.
  */
 
 import { assert } from '../assert.ts';
 import { type PartitionId, partitionId } from '../identity.ts';
 
-/** A piece of the ring: it is dropped as a whole. */
+/** The unit of eviction. */
 interface Segment {
   /** The position of its first change. */
   readonly first: number;
   readonly bytes: Uint8Array;
-  /** Where every 64th change begins, so that a reader finds its position without a walk through all of them. */
+  /** The byte offset of every 64th change, so that a reader can seek without scanning the segment. */
   readonly marks: number[];
   changes: number;
   used: number;
 }
 
-/** Partition and length of the key, two bytes each, stand before the key. */
+/** Each key is preceded by its partition and its length, two bytes each. */
 const headerLength = 4;
 const changesPerMark = 64;
 const segments = 64;
 const segmentBytesMin = 4 * 1024;
 const segmentBytesMax = 1024 * 1024;
 
-/** Called with one change. `recordKey` is a view that is good until the call returns. */
+/** `recordKey` is a view that is valid only until the callback returns. */
 export type ShowChange = (partition: PartitionId, recordKey: Uint8Array, position: number) => void;
 
 export class ChangeLog {
-  /** No other log of this store has this name, and logs that began later have greater ones. */
+  /** Unique among this store's logs. Later logs have greater names. */
   readonly name: number;
   readonly #segmentBytes: number;
   readonly #segmentsMax: number;
@@ -48,27 +47,26 @@ export class ChangeLog {
     this.#segmentsMax = Math.max(2, Math.floor(bytesMax / this.#segmentBytes));
   }
 
-  /** The position of the oldest change that is still there. */
+  /** The position of the oldest retained change. */
   get first(): number {
     return this.#segments[0]?.first ?? 1;
   }
 
-  /** The position of the newest change. 0: there was none. */
+  /** The position of the newest change, or 0. */
   get end(): number {
     return this.#end;
   }
 
-  /** The memory that the log takes. */
   get bytes(): number {
     return this.#segments.length * this.#segmentBytes;
   }
 
-  /** Whether all changes behind this position are still there. */
+  /** Returns true if the log still has all changes after this position. */
   reachesBackTo(position: number): boolean {
     return position >= this.first - 1 && position <= this.#end;
   }
 
-  /** Adds a change, and returns its position. */
+  /** Appends a change and returns its position. */
   append(partition: PartitionId, recordKey: Uint8Array): number {
     const { length } = recordKey;
     const segment = this.#segmentFor(headerLength + length);
@@ -85,9 +83,9 @@ export class ChangeLog {
     return this.#end;
   }
 
-  /** Shows at most `changesMax` changes behind `position`, which the log must reach back to. Returns the position of the last one. */
+  /** Visits up to `changesMax` changes after `position`, which the log must still cover. Returns the position of the last one. */
   readBehind(position: number, changesMax: number, show: ShowChange): number {
-    assert(this.reachesBackTo(position), 'the log reaches back to the reader');
+    assert(this.reachesBackTo(position), 'the log covers the read position');
     const last = Math.min(this.#end, position + changesMax);
     let next = position + 1;
     for (const segment of this.#segments) {
@@ -110,7 +108,7 @@ export class ChangeLog {
   }
 }
 
-/** Shows the changes from one position on, and before another one, which is returned. */
+/** Visits the changes from `from` (inclusive) to `to` (exclusive), and returns `to`. */
 function showSegment({ first, bytes, marks }: Segment, from: number, to: number, show: ShowChange): number {
   const mark = Math.floor((from - first) / changesPerMark);
   let at = marks[mark] as number;

@@ -4,7 +4,7 @@ import { ComparedReplicas } from './compared-replicas.ts';
 
 const [a, b] = [nodeId('a'), nodeId('b')];
 
-test('a reader knows what the other homes held once it has read as far as the log stood after the comparison', () => {
+test('a reader has seen the data of a peer once it has read past the end of the exchange', () => {
   const compared = new ComparedReplicas();
   compared.add({ node: a, begunAtMicros: 1_000, heldTo: 10, endedAt: 20, place: undefined });
   expect(compared.knownUntil([a, b], 100)).toBeUndefined();
@@ -15,7 +15,7 @@ test('a reader knows what the other homes held once it has read as far as the lo
   expect(compared.knownUntil([a, b], 40)).toBe(2_000);
 });
 
-test('a watch could go on at the place that the other home had told before', () => {
+test('a watch can fail over to the position that the peer reported', () => {
   const compared = new ComparedReplicas();
   const ended = { node: a, begunAtMicros: 1_000, heldTo: undefined };
   compared.add({ ...ended, endedAt: 20, place: { log: 7, position: 3 } });
@@ -25,7 +25,7 @@ test('a watch could go on at the place that the other home had told before', () 
   expect(compared.placesAt([a], 19)).toEqual([]);
 });
 
-test('another home holds what was on the disk before the comparison began, and no more', () => {
+test('a peer is known to hold only the changes that were on disk before the exchange', () => {
   const compared = new ComparedReplicas();
   compared.add({ node: a, begunAtMicros: 1_000, heldTo: 10, endedAt: 20, place: undefined });
   compared.add({ node: b, begunAtMicros: 1_000, heldTo: undefined, endedAt: 20, place: undefined });

@@ -1,33 +1,34 @@
 /**
- * What a home knows of the other homes of its partitions from comparisons with them, as far as watches need it. A comparison that ended well
- * says two things:
+ * The results of anti-entropy exchanges that watches rely on. A successful exchange establishes two facts:
  *
- * - This node has received all that the other one held when the comparison began. Whoever has read this log up to where it stood at the end
- *   knows all of that.
- * - The other node holds all that this log had up to where it stood at the beginning.
+ * - This node has everything that the peer held at the start, so a reader of the local log has seen all of it by `endedAt`.
+ * - The peer has every change that was in the local log at the start.
  */
 
 import type { NodeId } from '../identity.ts';
 import type { LogPlace } from './resume-point.ts';
 
-/** A comparison that ended well, under one cluster map. Positions are of this node's log. */
+/** A successful exchange under one cluster map. `heldTo` and `endedAt` are positions in the local log. */
 export interface ComparedReplica {
   readonly node: NodeId;
-  /** The wall clock before the first question. `undefined`: this node has not received all that the other one held. */
+  /** The wall clock time before the first request. Undefined if this node did not receive everything that the peer held. */
   readonly begunAtMicros: number | undefined;
-  /** All changes up to here were on this node's disk before the first question. `undefined`: not known. */
+  /** All changes up to this position were on the local disk before the first request. Undefined if unknown. */
   readonly heldTo: number | undefined;
-  /** The end of the log when the comparison had ended. */
+  /** The end of the log when the exchange finished. */
   readonly endedAt: number;
-  /** How far the other home's log had come on its disk before the first hash was read. `undefined`: it kept none. */
+  /**
+   * The position up to which the peer's logged changes were on its disk before the first hash was read. Undefined if it kept no
+   * log.
+   */
   readonly place: Pick<LogPlace, 'log' | 'position'> | undefined;
 }
 
-/** Comparisons that are remembered of each node, for readers that are behind. */
+/** The number of exchanges remembered per node, for readers that lag behind. */
 const keptMax = 8;
 
 export class ComparedReplicas {
-  /** By node, the oldest first. */
+  /** Oldest first. */
   readonly #ended = new Map<NodeId, ComparedReplica[]>();
 
   add(ended: ComparedReplica): void {
@@ -37,12 +38,15 @@ export class ComparedReplicas {
     this.#ended.set(ended.node, kept);
   }
 
-  /** Whether the node holds all changes up to this position. */
+  /** Returns true if the node holds all changes up to this position. */
   holds(node: NodeId, position: number): boolean {
     return this.#ended.get(node)?.some(({ heldTo = -1 }) => heldTo >= position) === true;
   }
 
-  /** A reader at `position` knows all that these nodes held up to there in their own logs. Those of which nothing is known are left out. */
+  /**
+   * Returns the position in each node's log up to which a reader at local `position` has seen everything. Omits nodes with no known
+   * position.
+   */
   placesAt(nodes: Iterable<NodeId>, position: number): readonly LogPlace[] {
     const places: LogPlace[] = [];
     for (const node of nodes) {
@@ -54,7 +58,10 @@ export class ComparedReplicas {
     return places;
   }
 
-  /** A reader at `position` knows all that any of these nodes held at this time, in microseconds since 1970. `undefined`: not known. */
+  /**
+   * Returns a time, in Unix microseconds, such that a reader at `position` has seen everything that these nodes held then.
+   * Undefined if unknown.
+   */
   knownUntil(nodes: Iterable<NodeId>, position: number): number | undefined {
     let until: number | undefined;
     for (const node of nodes) {

@@ -11,7 +11,7 @@ const replicas = fc.array(fc.shuffledSubarray(nodes, { minLength: 3, maxLength: 
   maxLength: 30,
 });
 
-test('every partition is followed at a home that is up, and at this node where it is one', () => {
+test('follows every partition on a live replica, preferring this node', () => {
   fc.assert(
     fc.property(replicas, fc.subarray(nodes), (table, down) => {
       const partitions = table.map((_, at) => partitionId(at));
@@ -34,7 +34,7 @@ test('every partition is followed at a home that is up, and at this node where i
   );
 });
 
-test('another owner of one partition is another plan', () => {
+test('moving one partition to another replica changes the plan', () => {
   const partitions = [partitionId(0), partitionId(1)];
   const [a, b, c] = nodes as [NodeId, NodeId, NodeId];
   const plans = [[a], [b]].map((second) =>

@@ -1,7 +1,7 @@
 /**
- * Which nodes a watch follows. Of each partition it follows one home: that home receives every write sooner or later, so a write that N replicas
- * store is one event. The homes are a list, and each partition is followed at the first node of the list that is one of its homes. So the
- * list alone says who follows what, on every node that has the same cluster map.
+ * Chooses the nodes that a watch follows. It follows one replica per partition. That replica eventually receives every write, and a
+ * write to N replicas produces one event. The followed nodes form a list, and each partition is followed on the first of its
+ * replicas in that list. The list alone therefore determines the assignment, on any node with the same cluster map.
  */
 
 import type { Crc32 } from '../binary.ts';
@@ -10,8 +10,8 @@ import type { NodeId, PartitionId } from '../identity.ts';
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
- * The shortest list that can be had by taking for each partition a node that is in the list already, and else the first of its homes that is up.
- * `self`, which costs no way over the network, comes first where it is a home. `undefined`: of some partition no home is up.
+ * Greedily builds a short list: a partition adds its first live replica only if none of its replicas is listed yet. `self` comes
+ * first if it is a replica, because it needs no network hop. Returns `undefined` if some partition has no live replica.
  */
 export function chooseReplicas(
   partitions: readonly PartitionId[],
@@ -31,7 +31,7 @@ export function chooseReplicas(
   return chosen;
 }
 
-/** Of each partition, the place in the list of the home at which it is followed. `undefined`: one of them has no home in the list. */
+/** Returns the list index of each partition's followed replica, or `undefined` if some partition has no replica in the list. */
 export function planOf(
   list: readonly NodeId[],
   partitions: readonly PartitionId[],
@@ -48,8 +48,8 @@ export function planOf(
 }
 
 /**
- * Stands for a plan in a token. Under another cluster map the same list may follow a partition at another home, whose log says nothing of what
- * this watch has missed of it.
+ * Returns the checksum that identifies a plan in a token. Under another cluster map, the same list may assign a partition to a
+ * different replica, whose log can't show what the watch missed.
  */
 export function planSum(plan: Uint16Array, crc32: Crc32): number {
   const bytes = new Uint8Array(plan.length * 2);
@@ -61,8 +61,8 @@ export function planSum(plan: Uint16Array, crc32: Crc32): number {
 }
 
 /**
- * How many other homes have to hold all that one home holds, so that every QUORUM read shows it. A quorum leaves out `copies - quorum` homes, and
- * this one with so many others is one more than that.
+ * Returns how many other replicas must hold a replica's data for every QUORUM read to see it. A quorum omits `copies - quorum`
+ * replicas, so the data must be on one more than that.
  */
 export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;

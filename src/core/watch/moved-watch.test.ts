@@ -24,12 +24,12 @@ function point(places: FollowedPlace[], others: LogPlace[], ahead: LogPlace[] = 
   return { isSynced: true, plan: 0, map: 1, places, others, ahead };
 }
 
-test('a watch whose homes can all be followed stays where it is', () => {
+test('does not move a watch whose replicas are all available', () => {
   const same = point([followed(a, 5), followed(b, 6)], []);
   expect(moveWatch(same, watched, () => true)).toBe(same);
 });
 
-test('when a home is gone, another one of its partitions is read from where the gone one had been compared with it', () => {
+test('fails over to another replica at the position of the last anti-entropy exchange', () => {
   const moved = moveWatch(
     point([followed(a, 50, 55), followed(d, 60)], [place(b, 7), place(c, 8)]),
     watched,
@@ -43,7 +43,7 @@ test('when a home is gone, another one of its partitions is read from where the 
   });
 });
 
-test('a home that is followed already takes over from the earlier place, and what it has told is not ahead', () => {
+test('an already followed replica takes over from the earlier position and is not counted as ahead', () => {
   const moved = moveWatch(
     point([followed(a, 50), followed(b, 60, 66)], [place(b, 7), place(c, 8)], [place(d, 1), place(b, 2)]),
     watched,
@@ -56,19 +56,19 @@ test('a home that is followed already takes over from the earlier place, and wha
   });
 });
 
-test('there is a gap where no place is known, or it is of another log', () => {
+test('has a gap if no position is known, or if the position is in a different log', () => {
   const isNotA = ({ node }: LogPlace): boolean => node !== a;
   expect(moveWatch(point([followed(a, 50), followed(d, 60)], []), watched, isNotA)).toBeUndefined();
   const otherLog = point([followed(a, 50), followed(b, 60)], [place(b, 7, 2), place(c, 8)]);
   expect(moveWatch(otherLog, watched, isNotA)).toBeUndefined();
 });
 
-test('a home that was lost is not taken again where others say: they know nothing of the keys that were followed there', () => {
+test('does not return to a lost replica at a position that was reported for other partitions', () => {
   const lost = point([followed(a, 50), followed(b, 60)], [place(b, 90)]);
   expect(moveWatch(lost, watched, ({ node, position }) => node !== b || position >= 90)).toBeUndefined();
 });
 
-test('each followed home has to know another one that it shares a partition with, and the earliest place counts', () => {
+test('needs a position from every followed replica that shares a partition, and uses the earliest', () => {
   const sharing = new Map([
     [b, [0, 1]],
     [c, [1]],
@@ -82,7 +82,7 @@ test('each followed home has to know another one that it shares a partition with
   expect(placesOfOthers([told(place(b, 9, 1)), told(place(b, 2, 5))], sharing)).toEqual([place(b, 9, 1)]);
 });
 
-test('a former home is ahead until the others hold all that was told of it', () => {
+test('a previous replica stays ahead until the current ones hold everything that it sent', () => {
   expect(stillAhead([place(a, 10)], [])).toEqual([place(a, 10)]);
   expect(stillAhead([place(a, 10)], [place(a, 9)])).toEqual([place(a, 10)]);
   expect(stillAhead([place(a, 10)], [place(a, 10)])).toEqual([]);

@@ -1,26 +1,26 @@
 /**
- * How a watch goes on when a home that it follows cannot be followed any more, without a gap.
+ * Fails a watch over to other replicas without a gap. `test/model/watch` checks these rules with random schedules.
  *
- * A comparison has told the home what position another home had in its own log before it, and the home holds all that the other one held by then.
- * Whoever has read the home's log up to the end of that comparison knows all of it, and can read on in the other log from there. What comes again by
- * that is marked as replayed, and so is everything until the logs show that the new homes hold all that was told of the former one: until then a state
- * may be older than one that the client had.
- *
- * `test/model/watch` plays these rules at random.
+ * Anti-entropy gives the followed replica a peer's log position from before the exchange, along with everything that the peer held
+ * by then. A watch that has read past the end of the exchange can therefore continue in the peer's log from that position.
+ * Duplicates are marked as replayed. So is every change until the logs show that the new replicas hold everything that was sent
+ * from the old one, because until then a state may be older than one that the client has seen.
  */
 
 import type { NodeId, PartitionId } from '../identity.ts';
 import { planOf, type ReplicasOf } from './followed-replicas.ts';
 import { type FollowedPlace, isLater, type LogPlace, type ResumePoint } from './resume-point.ts';
 
-/** What a watch may follow: the homes of the partitions that are watched. */
 export interface WatchedReplicas {
   readonly partitions: readonly PartitionId[];
   readonly replicasOf: ReplicasOf;
   readonly self: NodeId;
 }
 
-/** The homes to follow from now on, and where. The same object: nothing has to change. `undefined`: not without a gap. */
+/**
+ * Returns the replicas and positions to follow next. Returns `point` itself if nothing changes, or `undefined` if a gap is
+ * unavoidable.
+ */
 export function moveWatch(
   point: ResumePoint,
   { partitions, replicasOf, self }: WatchedReplicas,
@@ -35,14 +35,14 @@ export function moveWatch(
   );
   if (plan === undefined) return undefined;
   const others = new Map(point.others.map((place) => [place.node, place]));
-  // What others say of a home that was followed is not about the partitions that were followed there.
+  // What other replicas report about a dropped replica doesn't cover the partitions that were followed on it.
   const isLeft = ({ node }: LogPlace): boolean => left.some((place) => place.node === node);
   const next = new Map<NodeId, FollowedPlace>();
   for (const place of point.places) if (!left.includes(place)) next.set(place.node, place);
   for (const [at, partition] of partitions.entries()) {
     if (!left.includes(point.places[plan[at] as number] as FollowedPlace)) continue;
     const replicas = replicasOf(partition);
-    // The first home of the list is followed, whatever others there are.
+    // If one of the partition's replicas is already in the list, the first such replica must take over.
     const taker = [...next.keys()].find((node) => replicas.includes(node));
     const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
@@ -67,18 +67,18 @@ function aheadOf(
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
   const told = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
-  // What a home has told itself it still holds.
+  // A replica that is followed again still holds everything that it sent.
   return laterPlaces(before, told).filter(({ node }) => !next.has(node));
 }
 
-/** What a followed home says of the other homes of its partitions. */
+/** The log positions that a followed replica reports for the other replicas of its partitions. */
 export interface ToldPlaces {
   readonly others: readonly LogPlace[];
 }
 
 /**
- * Where the watch could go on at each other home. Each followed home that shares a partition with it has to say so, and the earliest place counts.
- * `sharing`: by node, the places in the list of those homes.
+ * Returns the position at which the watch could continue on each other replica. Every followed replica that shares a partition with
+ * it must report a position, and the earliest wins. `sharing` maps each node to the list indexes of those followed replicas.
  */
 export function placesOfOthers(
   followed: readonly ToldPlaces[],
@@ -101,8 +101,8 @@ export function placesOfOthers(
 }
 
 /**
- * Of each node the later place. What a client knows of another home it knows for good, so a home that has not said anything yet since the watch went on
- * takes nothing away.
+ * Returns the later position for each node. What a client has seen stays seen, so a known position is kept even if no replica has
+ * reported it since the watch resumed.
  */
 export function laterPlaces(known: readonly LogPlace[], told: readonly LogPlace[]): readonly LogPlace[] {
   const later = new Map(known.map((place) => [place.node, place]));
@@ -113,7 +113,7 @@ export function laterPlaces(known: readonly LogPlace[], told: readonly LogPlace[
   return [...later.values()];
 }
 
-/** The former homes of which the followed ones may still lack something. */
+/** Returns the previously followed replicas that may have changes that the current ones still lack. */
 export function stillAhead(ahead: readonly LogPlace[], others: readonly LogPlace[]): readonly LogPlace[] {
   return ahead.filter((left) => {
     const held = others.find(({ node }) => node === left.node);

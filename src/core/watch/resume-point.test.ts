@@ -33,7 +33,7 @@ function problemOf(token: Uint8Array, of = scope): string {
   return 'none';
 }
 
-test('a token says where each home is followed on, for hundreds of homes too', () => {
+test('a token round-trips, even with hundreds of replicas', () => {
   expect(tokens.decode(tokens.encode(point, scope), scope, 'resume_token')).toEqual(point);
   const places = Array.from({ length: 400 }, (_, at) => ({
     node: nodeId(`node-${at}`),
@@ -44,7 +44,7 @@ test('a token says where each home is followed on, for hundreds of homes too', (
   expect(tokens.encode({ ...point, places }, scope).length).toBeLessThan(watchTokenForm.bytesMax);
 });
 
-test('tokens have this form, and one in another form begins anew', () => {
+test('the token format is stable, and a token in another format restarts the watch', () => {
   const token = Buffer.from(tokens.encode(point, scope)).toString('hex');
   const other = tokens.encode(point, scope);
   other[0] = 1;
@@ -59,17 +59,17 @@ test('tokens have this form, and one in another form begins anew', () => {
   );
 });
 
-test('a token is refused by another watch, and when it is damaged', () => {
+test('rejects a token that is corrupt or from another watch', () => {
   const token = tokens.encode(point, scope);
-  expect(problemOf(token, tokens.scopeOf(text('all of c')))).toContain('something else');
+  expect(problemOf(token, tokens.scopeOf(text('all of c')))).toContain('a different request');
   expect(problemOf(new Uint8Array(watchTokenForm.bytesMax + 1))).toContain('16,385 bytes');
   fc.assert(
     fc.property(fc.nat(token.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
       const corrupt = token.slice();
       corrupt[at] = (corrupt[at] as number) ^ change;
-      expect(problemOf(corrupt)).toContain('is damaged');
+      expect(problemOf(corrupt)).toContain('is corrupt');
     }),
   );
   for (let length = 0; length < token.length; length++)
-    expect(problemOf(token.subarray(0, length))).toContain('is damaged');
+    expect(problemOf(token.subarray(0, length))).toContain('is corrupt');
 });

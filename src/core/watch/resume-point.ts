@@ -1,34 +1,32 @@
 /**
- * Where a watch goes on: the homes that it follows, how far it has come in the log of each, and where it could go on at others. The place in its
- * tokens (see stream-tokens.ts):
+ * A watch's resume point: its position in each followed replica's log, and its failover positions. The token payload (see
+ * stream-tokens.ts):
  *
- *     u8          1: all that the target held has been sent, or can be read; 0: not yet
- *     u32         which partition is followed at which home: `planSum`
- *     varint      the number of the cluster map
- *     varint      homes that are followed, in the order of the list; of each a place, and varint `readTo` less its position
- *     varint      `others`; of each a place
- *     varint      `ahead`; of each a place
+ *     u8          `isSynced`: 1 if all existing data has been sent or can be read, otherwise 0
+ *     u32         the assignment of partitions to replicas: `planSum`
+ *     varint      the map version
+ *     varint      the number of followed replicas, then in list order a place and varint `readTo - position` for each
+ *     varint      the number of `others`, then a place for each
+ *     varint      the number of `ahead`, then a place for each
  *
- * A place is a varint length, the node id in ASCII, and as varints the name of the log and the position.
- *
- * A token is good for as long as the logs, which are in memory. So one in another format is no mistake: the watch begins anew, with a gap.
+ * A place is a varint length, the node ID in ASCII, the varint log name and the varint position. Tokens last only as long as the
+ * in-memory logs, so a token in another format is not an error: the watch restarts with a gap.
  */
 
 import type { ByteReader, ByteSink } from '../binary.ts';
 import { type NodeId, nodeId } from '../identity.ts';
 import type { StreamTokens, TokenForm } from '../scan/stream-tokens.ts';
 
-/** A position in the log of one home. */
+/** A position in one replica's change log. */
 export interface LogPlace {
   readonly node: NodeId;
-  /** The name of the log. Later ones of the same store are greater. */
+  /** The log's name. A store's later logs have greater names. */
   readonly log: number;
   readonly position: number;
 }
 
-/** How far a watch has come in the log of a home that it follows. */
 export interface FollowedPlace extends LogPlace {
-  /** The end of the log when the last record was read: what was told may contain all changes up to there. */
+  /** The end of the log when the last record was read. The records sent may reflect any change up to this position. */
   readonly readTo: number;
 }
 
@@ -37,17 +35,17 @@ export interface ResumePoint {
   readonly isSynced: boolean;
   /** See `planSum`. */
   readonly plan: number;
-  /** The number of the cluster map: `others` holds under no other one. */
+  /** The map version. `others` is valid only under this map. */
   readonly map: number;
-  /** In the order of the list: see followed-replicas.ts. Empty: nothing is known, and the watch has to begin anew. */
+  /** In list order (see followed-replicas.ts). If empty, the watch must restart. */
   readonly places: readonly FollowedPlace[];
-  /** Other homes of the same partitions: all that they held up to there is known. */
+  /** Positions on other replicas of the same partitions, up to which the client has seen everything. */
   readonly others: readonly LogPlace[];
-  /** Homes that were left, and what may have been told of them: the others may not hold all of it yet. */
+  /** Previously followed replicas, and how far the client may have read them. The current replicas may not have caught up yet. */
   readonly ahead: readonly LogPlace[];
 }
 
-/** Whether `a` is later than `b`, of the same node. */
+/** Both positions must belong to the same node. */
 export function isLater(a: LogPlace, b: LogPlace): boolean {
   return a.log > b.log || (a.log === b.log && a.position > b.position);
 }

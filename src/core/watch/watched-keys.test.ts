@@ -18,7 +18,7 @@ function waitsFor(waits: ChangeWaits, keys: WatchedKeys, told: string[], name: s
   });
 }
 
-test('those who wait for a key or a range are told of its changes, once', () => {
+test('notifies key and range waiters of a change once', () => {
   const waits = new ChangeWaits(mapKeyOf);
   const told: string[] = [];
   const [a, b] = [recordKeyOf('x', text('a1')), recordKeyOf('x', text('b1'))];
@@ -39,12 +39,12 @@ test('those who wait for a key or a range are told of its changes, once', () => 
   expect(told).toHaveLength(3);
 });
 
-test('whoever follows another home of the partition waits on, and whoever is taken away is not told', () => {
+test('keeps a waiter that declines a change, and does not notify a removed waiter', () => {
   const waits = new ChangeWaits(mapKeyOf);
   const told: string[] = [];
   const keys: WatchedKeys = { kind: 'key', recordKey: recordKeyOf('x', text('a')) };
   waitsFor(waits, keys, told, 'waits on', false);
-  const gone = { keys, changed: () => expect.unreachable('was taken away') };
+  const gone = { keys, changed: () => expect.unreachable('a removed waiter was notified') };
   waits.add(gone);
   waits.delete(gone);
   waits.changed(partition, keys.recordKey, 1);
