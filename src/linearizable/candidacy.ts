@@ -1,7 +1,4 @@
-/**
- * Runs this node's elections for one partition (Paxos phase 1) and tracks other nodes' ballots. Election timing affects only
- * performance.
- */
+/** Runs one partition's elections (Paxos phase 1) and tracks rival ballots. Their timing affects only performance. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type KnownLeader, Leadership } from '../core/linearizable/leadership.ts';
@@ -96,8 +93,8 @@ export class Candidacy {
       const groups = owners.groupsOf(this.#place);
       const round = Math.max(this.knownLeader.round, owners.roundsFrom) + 1;
       if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
-      // A failed election still leaves promises that keep acceptors from copying older records, and there might be no leader to
-      // rewrite them.
+      // Don't start a hopeless election. Its promises would keep acceptors from copying older records from each other, and there
+      // might be no leader to rewrite those records.
       if (!this.#isMajorityThere(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))

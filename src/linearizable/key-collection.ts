@@ -1,7 +1,4 @@
-/**
- * Garbage-collects linearizable tombstones, and deletes expired values that no client has read. Runs on the leader or the preferred
- * leader.
- */
+/** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -38,10 +35,7 @@ export class KeyCollection {
     this.#roundMsMin = Math.min(roundMsMin, graceMs);
   }
 
-  /**
-   * `isForgettable` is true if all acceptors have held the tombstone long enough. The next pass retries failures. Rejects with
-   * EngineError.
-   */
+  /** `isForgettable` means that all acceptors have held the tombstone long enough. Best effort. Rejects with EngineError. */
   async collect(
     { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
     isForgettable: boolean,

@@ -119,10 +119,7 @@ export class KeyCoordinator implements KeyOperations {
     return await this.#findLeader(operation);
   }
 
-  /**
-   * Has the leader rewrite a key whose record is missing or corrupt on an acceptor. This is best effort: a failed repair is
-   * detected again later.
-   */
+  /** Asks the leader to rewrite a key that is missing or corrupt on an acceptor. A failure is detected again later. */
   async tend(
     recordKey: Uint8Array,
     replication: number,
@@ -279,7 +276,8 @@ export class KeyCoordinator implements KeyOperations {
       case 'forgotten':
         throw new OperationError({ kind: 'request-forgotten' });
       case 'id-reused': {
-        const problem = 'this request ID was already used for a different write: use a new ID for each logical write';
+        const problem =
+          'this request ID was already used for a different write: use a new ID for each logical write';
         throw invalid('options.request_id', problem, 'request-id-reused');
       }
     }

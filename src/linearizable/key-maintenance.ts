@@ -1,7 +1,7 @@
 /**
- * Has leaders rewrite keys whose newest record is missing or corrupt on an acceptor. Acceptors can't always copy such records from
- * each other, because they may have since promised a higher ballot. Repairs are best effort: the next anti-entropy exchange or read
- * detects a failed one.
+ * Asks leaders to rewrite keys whose newest record is missing or corrupt on an acceptor. Acceptors can't always copy such records
+ * from each other, because they may have since promised a higher ballot. Repairs are best effort: the next anti-entropy exchange or
+ * read detects a failed one.
  */
 
 import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
@@ -56,7 +56,7 @@ export class KeyMaintenance {
   /**
    * Schedules the repair of a corrupt record. `corruption` is set if an acceptor reported it to this node as the leader. Every read
    * of the key detects the corruption again, including the repair's own read. To avoid a loop when too few acceptors can read the
-   * key, reports within a second of a repair are ignored.
+   * key, repeated reports within a second of a repair are ignored.
    */
   damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));

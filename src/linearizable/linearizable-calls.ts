@@ -115,7 +115,9 @@ function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery 
     case AskOwner_Step.STEP_PROMISE: {
       const leader = leaderOf(call);
       if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
-        throw new MalformedError('a prepare request needs a valid ballot, leader, partition and replication factor');
+        throw new MalformedError(
+          'a prepare request needs a valid ballot, leader, partition and replication factor',
+        );
       return { kind: 'promise', round, leader };
     }
     case AskOwner_Step.STEP_SHOW:

@@ -39,9 +39,7 @@ export interface OwnersQueryOptions {
   /** Called when an acceptor rejects the request because it has promised a higher ballot, even after the query has ended. */
   readonly onRejected: (round: number, leader: Leader | undefined, owner: number) => void;
   readonly onCorrupt: (corruption: ReportedCorruption) => void;
-  /**
-   * Called when the request fails on the local store. For a synchronous failure, this happens before the request is sent to peers.
-   */
+  /** Called when the request fails on the local store. A synchronous failure is reported before peers are contacted. */
   readonly onOwnFailure: () => void;
 }
 

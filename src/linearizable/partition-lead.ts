@@ -1,7 +1,4 @@
-/**
- * Leads one partition by running the generators in core/linearizable and sending their requests to the acceptors. See candidacy.ts
- * for elections.
- */
+/** Leads one partition by running the generators in core/linearizable and sending their requests to the acceptors. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
@@ -61,9 +58,7 @@ export interface RequestProgress {
 
 /** A leader steps down after this long without reaching a majority, and then stays out of elections for just as long. */
 export const majorityMsMax = 1_000;
-/**
- * A node with more bytes queued for its disk doesn't lead. Followers accept the same amount from one leader (`PeerServerOptions`).
- */
+/** A node with a longer disk queue doesn't lead. Followers accept the same amount from one leader (`PeerServerOptions`). */
 const queuedBytesMax = 64 * 2 ** 20;
 const handBackLookMs = 2;
 const contendedUsers = 16;
@@ -118,10 +113,7 @@ export class PartitionLead {
     return lead === undefined || lead.isUsedUp || this.#isBehind ? undefined : lead;
   }
 
-  /**
-   * Returns this node's term if it is or can become the leader, or else the known leader. `replaces` is the ballot of a leader that
-   * appears dead.
-   */
+  /** Returns this node's term, running an election if needed, or the known leader. See `LeaderRoute` for `replaces`. */
   async ready(replaces: number): Promise<Leadership | KnownLeader> {
     await this.#ending?.promise;
     const { present } = this;
@@ -167,10 +159,7 @@ export class PartitionLead {
     );
   }
 
-  /**
-   * Runs the generator `begin` on a key in this term. Resolves with its result, which indicates success or failure, and rejects if
-   * it throws.
-   */
+  /** Runs the generator `begin` on a key in this term. Resolves with its result, and rejects if it throws. */
   execute<Result>(
     lead: Leadership,
     key: AskedKey,
@@ -277,7 +266,7 @@ export class PartitionLead {
   ): void {
     const lead = this.#lead;
     const { clock, onCorrupt, onWaiting } = this.#parts;
-    // Those two queries wait for every acceptor, and one slow acceptor doesn't mean that the majority is lost.
+    // `compare` and `remove` wait for every acceptor, and one slow acceptor doesn't mean that the majority is lost.
     const needsMajority = needs !== 'compare' && needs !== 'remove';
     if (needsMajority) this.#waiting++;
     if (needsMajority && this.#waiting === 1) {

@@ -14,7 +14,6 @@ import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts'
 
 const nothing = new Uint8Array(0);
 
-/** Sends a request to another node's store. See `OwnerClient.ask`. */
 export function askPeer(
   link: Pick<PeerLink, 'call'>,
   asked: AskedOwner,

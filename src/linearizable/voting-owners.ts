@@ -13,7 +13,6 @@ export interface VotedLayout extends Pick<ClusterLayout, 'ownersOf'> {
 
 export class VotingOwners {
   readonly #layout: VotedLayout;
-  /** The map from which the other fields were derived. */
   #map: VotedLayout['map'] | undefined;
   #voters: ReadonlyMap<NodeId, VotingStore> = new Map();
   #nodes: ReadonlyMap<number, NodeId> = new Map();

@@ -1,7 +1,4 @@
-/**
- * Combines the page requests that a scan makes to one replica in the same event-loop iteration, because there are thousands of
- * small partitions.
- */
+/** Batches a scan's page requests to one replica per event-loop iteration, because there are thousands of small partitions. */
 
 import type { PageClient, PageRequest, PageResponse, PagesClient } from './partition-pages.ts';
 

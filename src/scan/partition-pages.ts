@@ -131,7 +131,8 @@ export class PartitionPages {
     if (range === undefined)
       return this.#hashes(request).map((hash) => ({ records: [], through: undefined, hash }));
     return await this.#reads.run(async () => {
-      if (this.#deps.env.clock.monotonicMs() >= deadlineMs) throw new PageExpiredError('the deadline passed while the page request was queued');
+      if (this.#deps.env.clock.monotonicMs() >= deadlineMs)
+        throw new PageExpiredError('the deadline passed while the page request was queued');
       const { pages, readRecords, readBytes } = await this.#list(request, range);
       await this.#deps.throttle.take(readRecords, readBytes);
       return pages;

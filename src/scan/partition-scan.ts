@@ -45,10 +45,7 @@ export interface ScannedContent<Read> {
   readonly ownersOf: (partition: PartitionId) => ScannedOwners;
   readonly records: boolean;
   readonly withDeleted: boolean;
-  /**
-   * Reads a key whose replicas differ, at the scan's consistency level. Resolves with `undefined` to skip the key. A rejection ends
-   * the scan.
-   */
+  /** Reads a key whose replicas differ, at the scan's level. `undefined` skips the key, and a rejection ends the scan. */
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   readonly recordsMax: number;
   /** True to return only one key from each key group. */

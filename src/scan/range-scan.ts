@@ -1,7 +1,4 @@
-/**
- * Scans a range partition by partition, in key order within each. It reads ahead, so that thousands of small partitions don't each
- * cost a round trip.
- */
+/** Scans a range partition by partition, in key order. Read-ahead avoids a round trip for each of the many small partitions. */
 
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';

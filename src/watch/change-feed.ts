@@ -137,10 +137,7 @@ export class ChangeFeed implements BackgroundService {
     return this.#log;
   }
 
-  /**
-   * Appends a marker for the start of a watch. Earlier anti-entropy exchanges don't cover the marker, so the watch needs a new one
-   * to sync.
-   */
+  /** Appends a marker for the start of a watch, which only a later anti-entropy exchange can cover. */
   mark(): LogPlaceHere | undefined {
     const log = this.begin();
     return log && { log: log.name, position: log.append(noPartition, noKey) };
@@ -159,20 +156,14 @@ export class ChangeFeed implements BackgroundService {
     return log;
   }
 
-  /**
-   * While the log is running, must be called for every record change, just before the change is queued for the disk and in the same
-   * synchronous step.
-   */
+  /** While the log runs, call this for every record change, synchronously before the change is queued for the disk. */
   changed({ partition, recordKey }: ChangedPlace): void {
     const log = this.#log;
     if (log === undefined) return;
     this.#waits.changed(partition, recordKey, log.append(partition, recordKey));
   }
 
-  /**
-   * Records a successful anti-entropy exchange. A reader that reaches this position has seen everything that the peer held when it
-   * started.
-   */
+  /** Records a successful exchange. A reader at the current end of the log has all that the peer held at its start. */
   comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
     if (log === undefined) return;
@@ -278,10 +269,7 @@ export class ChangeFeed implements BackgroundService {
     return { position, end, entries };
   }
 
-  /**
-   * Waits for the next change to a watched key. Resolves with the position just before that change, or with the end of the log on
-   * timeout.
-   */
+  /** Waits for a watched key to change. Resolves with the position before that change, or the log's end on timeout. */
   #nextChange(
     log: ChangeLog,
     { keys, share }: ChangesQuery,

@@ -1,7 +1,4 @@
-/**
- * Computes the partitions that a watch follows on this node. Each partition is followed on the first of its replicas in the watch's
- * list.
- */
+/** Computes the partitions that a watch follows on this node: those for which it is the first replica in the watch's list. */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';

@@ -196,10 +196,7 @@ export class WatchRound {
     while (replica.position < end && (await this.#readOn(replica, 0)));
   }
 
-  /**
-   * Waits until the replica has synced with its peers. If `isAlone` is true, no other task is sending changes, so this method sends
-   * them.
-   */
+  /** Waits until the replica has synced with its peers. With `isAlone`, it also sends changes, as no other task does. */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const start = { ...replica };
     while (!this.#isOver) {

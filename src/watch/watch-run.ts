@@ -13,10 +13,7 @@ import type { WatchDependencies, Watcher, WatchRequest } from './watcher.ts';
 
 const pauseMs = 100;
 
-/**
- * Resolves when the client disconnects. Rejects with OperationError if the bucket was deleted or some partition has no live
- * replica.
- */
+/** Resolves when the client disconnects. Rejects with OperationError if the bucket is deleted or a partition is unavailable. */
 export async function runWatch(
   dependencies: WatchDependencies,
   request: WatchRequest,

@@ -1,5 +1,3 @@
-/** The data directory of a development cluster. */
-
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -32,9 +30,7 @@ export class DataFolder {
     this.#made = made;
   }
 
-  /**
-   * Opens the `--data` directory. Throws UsageError if it was created with different settings, and FolderError if it is unusable.
-   */
+  /** Throws UsageError if the directory was created with different settings, and FolderError if it is unusable. */
   static open(data: string | undefined, made: Made): DataFolder {
     const path = resolve(expandHome(data ?? folderDefault));
     try {
@@ -61,10 +57,7 @@ export class DataFolder {
     }
   }
 
-  /**
-   * Creates a directory that is removed on exit. Its name includes the process ID, so that a later run can clean up after a killed
-   * process.
-   */
+  /** Creates a temporary directory. Its name includes the process ID, so that a later run can clean up after a killed one. */
   static openEphemeral(made: Made): DataFolder {
     const base = tmpdir();
     try {
@@ -96,8 +89,7 @@ export class DataFolder {
   /** Creates a new node's directory and returns its ID. IDs are never reused, because the cluster rejects removed nodes. */
   createNode(taken: readonly string[]): string {
     const id = `n${Math.max(this.#made.nodes, ...[...taken.filter(isDevNode), ...this.nodeIds].map(numberOf)) + 1}`;
-    if (!isDevNode(id))
-      throw new UsageError(`this cluster has used all ${NODES_MAX} available node IDs`);
+    if (!isDevNode(id)) throw new UsageError(`this cluster has used all ${NODES_MAX} available node IDs`);
     makeDirectory(join(this.path, id));
     return id;
   }

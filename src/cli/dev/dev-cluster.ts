@@ -220,7 +220,6 @@ async function isReady(host: string, port: number): Promise<boolean> {
     await response.text();
     return response.ok;
   } catch {
-    // The node isn't serving yet.
     return false;
   }
 }

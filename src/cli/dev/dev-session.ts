@@ -248,7 +248,9 @@ class DevSession {
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
     if (!this.takesCommands) return 'it is not restarted automatically';
     const again = `to restart it, type: start ${id}`;
-    return exitCode === SERVER_EXIT.storage ? `follow the advice in its last log line; then, ${again}` : again;
+    return exitCode === SERVER_EXIT.storage
+      ? `follow the advice in its last log line; then, ${again}`
+      : again;
   }
 
   private stop(code: number): void {
@@ -304,7 +306,6 @@ class DevSession {
     );
   }
 
-  /** Reads commands from standard input. */
   private readCommands(): { close(): void } | undefined {
     if (!this.takesCommands) return undefined;
     const lines = createInterface({ input: this.terminal.stdin });

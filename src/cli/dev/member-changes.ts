@@ -1,6 +1,4 @@
-/**
- * The `add`, `remove` and `replace` commands of the `kindred dev` prompt. They automate an operator's steps with `kindred cluster`.
- */
+/** The prompt's `add`, `remove` and `replace` commands, which automate an operator's steps with `kindred cluster`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';

@@ -1,5 +1,3 @@
-/** The flags of `kindred dev`, and their translation into `kindred server` flags. */
-
 import { join } from 'node:path';
 import type { ServerFlags } from '../server/server-settings.ts';
 import { type DevCertificates, devClusterId } from './dev-certificates.ts';

@@ -1,5 +1,3 @@
-/** Assigns the ports of a development cluster, and checks that they are free. */
-
 import { createServer } from 'node:net';
 
 export interface NodePorts {

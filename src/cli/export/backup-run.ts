@@ -53,13 +53,17 @@ export async function openBackup(
     await mkdir(directory, { recursive: true });
     // A run that was killed while it wrote its first manifest leaves only the temporary file.
     if ((await readdir(directory)).some((name) => name !== 'backup.json.new'))
-      throw new UsageError(`${directory} is not empty and does not contain a backup: choose another directory`);
+      throw new UsageError(
+        `${directory} is not empty and does not contain a backup: choose another directory`,
+      );
   } else if (found.finished !== null)
     throw new UsageError(
       `${directory} already contains a backup of ${found.cluster} from ${found.begun}: choose another directory`,
     );
   else if (found.cluster !== cluster)
-    throw new UsageError(`${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`);
+    throw new UsageError(
+      `${directory} has an unfinished backup of ${found.cluster}, but this cluster is ${cluster}`,
+    );
   else if (mapNumber < (found.mapNumber ?? 0))
     throw new UsageError(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,

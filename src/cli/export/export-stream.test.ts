@@ -77,7 +77,7 @@ test('abandons a machine that vanished before the export', async () => {
   await expect(exported(address, { connectMs: 300 }).next()).rejects.toMatchObject({
     code: 'UNAVAILABLE',
     reason: 'CONNECTION',
-    message: expect.stringContaining('no answer to the attempt to'),
+    message: expect.stringContaining('the connection attempt timed out'),
   });
 });
 

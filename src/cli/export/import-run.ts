@@ -45,7 +45,6 @@ interface SentMessage {
   readonly continues: boolean;
 }
 
-/** The state of one stream. */
 interface Sending {
   readonly unanswered: SentMessage[];
   /** Wakes the sender when a response arrives. */
@@ -76,9 +75,7 @@ export class ImportRun {
   readonly #waiting: Chunk[] = [];
   /** The line counts of chunks that finished out of order, by chunk number. */
   readonly #doneAhead = new Map<number, number>();
-  /**
-   * Aborted when the import is done, or after an error that every node would return. This stops the wait for unresponsive nodes.
-   */
+  /** Aborted on completion, or on an error that every node would return, to stop waiting for unresponsive nodes. */
   readonly #end = new AbortController();
   /** Combines `#end` with the caller's signal. */
   readonly #over: AbortSignal;
@@ -194,10 +191,7 @@ export class ImportRun {
     }
   }
 
-  /**
-   * Records a chunk's results. Requeues records with a transient failure and returns that failure. Throws a failure that would
-   * affect every record.
-   */
+  /** Records a chunk's results. Requeues and returns transient failures, and throws one that would affect all records. */
   #take(
     chunk: Chunk,
     { merged, contained, kept, failures }: ImportResponse,

@@ -19,10 +19,7 @@ export function fileLines(path: string): AsyncGenerator<string, void, undefined>
   return linesOf(createReadStream(path), path);
 }
 
-/**
- * Yields the nonempty lines, without line endings or a byte order mark. Decompresses gzip input. Throws UsageError if the input is
- * unreadable.
- */
+/** Yields nonempty lines without line endings or a byte order mark. Decompresses gzip. Throws UsageError on a read error. */
 export async function* linesOf(input: Readable, name: string): AsyncGenerator<string, void, undefined> {
   try {
     yield* readLines(input);
@@ -83,7 +80,8 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
     }
     if (from < chunk.length) rest.push(chunk.subarray(from));
     restBytes += chunk.length - from;
-    if (restBytes > lineBytesMax) throw new UsageError('the input is not an export: a line is longer than any valid record');
+    if (restBytes > lineBytesMax)
+      throw new UsageError('the input is not an export: a line is longer than any valid record');
   }
   const last = text(Buffer.concat(rest));
   if (last !== '') yield last;

@@ -75,6 +75,8 @@ export async function fileOutput(path: string, keepBytes: number | undefined): P
 async function cutTo(path: string, bytes: number): Promise<void> {
   const { size } = await stat(path);
   if (size < bytes)
-    throw new UsageError(`${path} has ${size} bytes, but the export had written ${bytes}: start the export over`);
+    throw new UsageError(
+      `${path} has ${size} bytes, but the export had written ${bytes}: start the export over`,
+    );
   await truncate(path, bytes);
 }

@@ -29,7 +29,9 @@ export function recordLine(bytes: Uint8Array): string {
   const record = fromBinary(schema, bytes) as JsonRecord;
   const parts = [record, ...record.versions, ...record.versions.map(({ version }) => version)];
   if (parts.some((part) => part?.$unknown !== undefined))
-    throw new UsageError('the records have fields that this release of kindred cannot export: use the same release as the nodes');
+    throw new UsageError(
+      'the records have fields that this release of kindred cannot export: use the same release as the nodes',
+    );
   return toJsonString(schema, record);
 }
 

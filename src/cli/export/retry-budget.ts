@@ -22,9 +22,7 @@ export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
-/**
- * Returns true if a bucket is unknown only because the node's cluster map is older than `mapNumber`, as happens after a restart.
- */
+/** Returns true if a bucket is unknown only because the node's map is older than `mapNumber`, as happens after a restart. */
 export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
   return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
 }

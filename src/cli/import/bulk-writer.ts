@@ -138,8 +138,7 @@ export class BulkWriter {
     const write: Write = {
       entry,
       name,
-      // A resumed import rewrites the rows of an unfinished block, which would duplicate siblings. So sibling writes stay in file
-      // order.
+      // Sibling writes stay in file order. Otherwise a resumed import would repeat part of a block and add duplicates.
       position: blind === BlindWrite.BLIND_WRITE_ADD_SIBLING ? 0 : tokenOf(hash, recordKey).high,
       onEnd,
       next: undefined,

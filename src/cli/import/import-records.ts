@@ -14,9 +14,7 @@ import type { CommandRun } from '../run-command.ts';
 import type { Input } from './input-text.ts';
 import type { ImportFlags } from './row-options.ts';
 
-/**
- * Returns the exit code. `piped` is standard input, if format detection has started to read it. Throws UsageError and CallFailure.
- */
+/** Returns the exit code. `piped` is standard input, if format detection has opened it. Throws UsageError and CallFailure. */
 export async function importRecords(
   run: CommandRun<ImportFlags>,
   files: readonly string[],
@@ -104,8 +102,7 @@ function tellResume(run: CommandRun<ImportFlags>, { done }: ImportTotals, files:
 
 function tellTotals(run: CommandRun, { merged, contained, kept, failed, failures }: ImportTotals): void {
   run.note(`imported ${recordsText(merged)} (${grouped(contained)} already present)`);
-  if (kept > 0)
-    run.note(`skipped ${grouped(kept)} linearizable keys that already have a different value`);
+  if (kept > 0) run.note(`skipped ${grouped(kept)} linearizable keys that already have a different value`);
   for (const failure of failures) run.note(failure);
   if (failed > 0) run.note(`failed to import ${recordsText(failed)}. The first failures are listed above`);
 }

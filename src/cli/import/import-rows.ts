@@ -1,5 +1,3 @@
-/** `kindred import` for rows of CSV, JSON and similar files. */
-
 import { grouped } from '../../core/coordinator/failure.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
 import { CallFailure } from '../client/failure.ts';

@@ -46,7 +46,6 @@ export interface RowImportOptions {
 
 export class RowImport {
   readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
-  /** The location of the first duplicate. */
   firstDuplicate: string | undefined;
   readonly seen: SeenKeys = new SeenKeys();
   readonly #writer: BulkWriter | undefined;

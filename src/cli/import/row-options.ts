@@ -1,5 +1,3 @@
-/** The options of `kindred import` that apply to rows of CSV, JSON and similar files. */
-
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { type ConnectionFlags, parseCount } from '../client/request-options.ts';
 import { FORMATS, type Format } from './input-format.ts';

@@ -1,6 +1,4 @@
-/**
- * The leader's background work on a key: collecting tombstones, repairing corrupt records, and transferring keys to new acceptors.
- */
+/** The leader's background work: collecting tombstones, repairing records, and transferring keys to new acceptors. */
 
 import {
   type Asking,
@@ -14,10 +12,7 @@ import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
-/**
- * Returns true for a tombstone from an earlier ballot than the leader's. By then, acceptors reject all writes that preceded the
- * deletion.
- */
+/** A tombstone is collectable only in a later ballot, when acceptors reject all writes that preceded the deletion. */
 export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
 }

@@ -37,7 +37,12 @@ const conditions: [string, Condition, LinearizableRecord, boolean][] = [
   ['written before a restore', { kind: 'revision', revision: 40 }, absentSince(2 ** 30), false],
   ['never written, but a tombstone was collected', { kind: 'revision', revision: 0 }, absentSince(30), false],
   ['absent since the floor', { kind: 'revision', revision: 30 }, absentSince(30), true],
-  ['absent since a floor that this acceptor missed', { kind: 'revision', revision: 31 }, absentSince(30), true],
+  [
+    'absent since a floor that this acceptor missed',
+    { kind: 'revision', revision: 31 },
+    absentSince(30),
+    true,
+  ],
   ['absent, but a tombstone was collected since', { kind: 'revision', revision: 29 }, absentSince(30), false],
   ['the same value', { kind: 'value', passes: (value) => value[0] === 1 }, present, true],
   ['another value', { kind: 'value', passes: (value) => value[0] === 2 }, present, false],

@@ -12,10 +12,7 @@ import { roundOf, stampOf, stampsPerRound } from './stamp.ts';
 
 /** The leader's state for a key that is in use. */
 export interface LedKey {
-  /**
-   * The newest state, even if its write is still in flight. The next write builds on it. Undefined until it is read from the
-   * acceptors.
-   */
+  /** The newest state, which the next write builds on even if it is in flight. Undefined until the key is read. */
   latest: LinearizableRecord | undefined;
   /** The highest version number known to be committed, or -1. That record includes the effects of all earlier records. */
   agreed: number;
@@ -39,12 +36,10 @@ const none: readonly never[] = [];
 
 export class Leadership {
   readonly round: number;
-  /** The acceptors that the ballot was won with. */
+  /** The acceptors of this term. */
   readonly groups: OwnerGroups;
   readonly options: LeadershipOptions;
-  /**
-   * Dropped when empty, because the discarded tables of a long-lived Map survive minor garbage collections (core/renewed-map.ts).
-   */
+  /** Dropped when empty, because a long-lived Map's discarded tables survive minor GCs (core/renewed-map.ts). */
   #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 

@@ -1,7 +1,4 @@
-/**
- * The single value or tombstone of a linearizable key. Records are never merged. Version numbers are unique, and the higher one
- * wins.
- */
+/** A key's single value or tombstone. Records are never merged: version numbers are unique, and the higher one wins. */
 
 import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality/clocks.ts';
 import type { CausalContext } from '../causality/record.ts';
@@ -62,10 +59,7 @@ export function contextOfRevision(revision: number): CausalContext {
   return { clock: clockOfRevision(revision), dots: [], writtenAt: 0 };
 }
 
-/**
- * Returns -1 for a context that can't be from a linearizable key, such as one from a deleted bucket with the same name but another
- * policy.
- */
+/** Returns -1 for a non-linearizable context, which must come from a deleted bucket with the same name. */
 export function revisionOfContext({ clock, dots }: CausalContext): number {
   const [first, ...others] = [...clock, ...dots];
   if (first === undefined) return 0;

@@ -1,12 +1,6 @@
-/**
- * An acceptor's promise to reject lower ballots for all linearizable keys of a partition. It is fsynced before the acceptor
- * responds.
- */
+/** An acceptor's promise to reject lower ballots for a whole partition. It is fsynced before the acceptor responds. */
 
-/**
- * A leader's identity. It includes the process because a restart forgets earlier writes, and the store because a node may get a new
- * disk.
- */
+/** A leader is a process on a store, because a restarted process forgets its writes and a node may get a new disk. */
 export interface Leader {
   /** The store's replica ID. */
   readonly store: number;

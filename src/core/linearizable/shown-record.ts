@@ -7,10 +7,7 @@ import { decodeContent } from './key-content.ts';
 import { clockOfRevision, dotOfRevision, type LinearizableRecord } from './linearizable-record.ts';
 import { decodeLinearizableRecord, isLinearizableRecord } from './linearizable-record-codec.ts';
 
-/**
- * Converts a linearizable record to an ordinary one for display. It has at most one version, whose dot is the revision. Throws
- * MalformedError.
- */
+/** Converts a record for display. The result has at most one version, whose dot is the revision. Throws MalformedError. */
 export function shownRecord({ revision, writtenAt, expiresAt, value }: LinearizableRecord): VersionedRecord {
   const clock = clockOfRevision(revision);
   const dot = dotOfRevision(revision);

@@ -25,10 +25,7 @@ export interface ListedPage<Listed extends ListedRecord = ListedRecord> {
 export type JoinedRecord<Listed extends ListedRecord = ListedRecord> =
   /** All replicas hold this record. */
   | { readonly kind: 'equal'; readonly record: Listed }
-  /**
-   * The replicas differ, so the key must be read. `mayBeLive` is false if only one replica has a record and that record has no
-   * value.
-   */
+  /** The replicas differ, so the key must be read. `mayBeLive` is false if the only record found has no value. */
   | { readonly kind: 'differ'; readonly key: Uint8Array; readonly mayBeLive: boolean };
 
 export interface JoinedPages<Listed extends ListedRecord = ListedRecord> {

@@ -9,10 +9,7 @@ import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../l
 
 /** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {
-  /**
-   * Selects the keys of this group, or the ungrouped keys if empty. Undefined is like empty, but selects the whole bucket if there
-   * are no bounds.
-   */
+  /** The key group, or empty for ungrouped keys. Undefined is like empty, but without bounds it selects all keys. */
   readonly group?: Uint8Array | undefined;
   readonly prefix: Uint8Array;
   /** Inclusive. */
@@ -53,10 +50,7 @@ export function isOfGroup({ from }: RecordRange): boolean {
   return placingPart(from) !== from;
 }
 
-/**
- * Returns the progress, from 0 to 1, at the start of this partition. A key group is in one partition, so its progress stays 0 until
- * the end.
- */
+/** Returns the progress, from 0 to 1, at the start of this partition. A key group is in one partition, so it stays at 0. */
 export function fractionDone(range: RecordRange, partition: PartitionId, partitions: number): number {
   return isOfGroup(range) ? 0 : partition / partitions;
 }
@@ -105,10 +99,7 @@ function nextRecordKey(recordKey: Uint8Array): Uint8Array {
   return next;
 }
 
-/**
- * Returns the exclusive upper bound of all keys with this prefix. The byte after the bucket name is below 255, so the bound always
- * exists.
- */
+/** Returns the exclusive upper bound of a prefix. It always exists, because the byte after the bucket name is below 255. */
 function behindPrefix(recordKey: Uint8Array): Uint8Array {
   let length = recordKey.length;
   while (recordKey[length - 1] === 0xff) length--;
@@ -133,10 +124,7 @@ export function endOfGroup(recordKey: Uint8Array): Uint8Array {
   return joined(placingPart(recordKey), beyondKeys);
 }
 
-/**
- * Returns the first key of each group and the position to resume from. `keys` are ascending and cover the range up to `through`, or
- * to its end.
- */
+/** Returns the first key of each group, and where to resume. `keys` ascend up to `through`, or to the end of the range. */
 export function firstOfGroups<Found extends { readonly recordKey: Uint8Array }>(
   keys: readonly Found[],
   through: Uint8Array | undefined,

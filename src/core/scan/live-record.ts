@@ -7,9 +7,7 @@ import { isLinearizableRecord } from '../linearizable/linearizable-record-codec.
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 
-/**
- * Returns true if a read would currently find a value in the record. The bytes must have passed a checksum. Throws MalformedError.
- */
+/** Returns true if a read would find a value. The bytes must have passed a checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
   if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);

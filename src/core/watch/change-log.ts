@@ -66,7 +66,6 @@ export class ChangeLog {
     return position >= this.first - 1 && position <= this.#end;
   }
 
-  /** Appends a change and returns its position. */
   append(partition: PartitionId, recordKey: Uint8Array): number {
     const { length } = recordKey;
     const segment = this.#segmentFor(headerLength + length);

@@ -17,10 +17,7 @@ export interface ComparedReplica {
   readonly heldTo: number | undefined;
   /** The end of the log when the exchange finished. */
   readonly endedAt: number;
-  /**
-   * The position up to which the peer's logged changes were on its disk before the first hash was read. Undefined if it kept no
-   * log.
-   */
+  /** The last log position on the peer's disk before the first hash was read. Undefined if the peer kept no log. */
   readonly place: Pick<LogPlace, 'log' | 'position'> | undefined;
 }
 
@@ -43,10 +40,7 @@ export class ComparedReplicas {
     return this.#ended.get(node)?.some(({ heldTo = -1 }) => heldTo >= position) === true;
   }
 
-  /**
-   * Returns the position in each node's log up to which a reader at local `position` has seen everything. Omits nodes with no known
-   * position.
-   */
+  /** Returns each node's log position, where known, up to which a reader at local `position` has seen everything. */
   placesAt(nodes: Iterable<NodeId>, position: number): readonly LogPlace[] {
     const places: LogPlace[] = [];
     for (const node of nodes) {
@@ -58,10 +52,7 @@ export class ComparedReplicas {
     return places;
   }
 
-  /**
-   * Returns a time, in Unix microseconds, such that a reader at `position` has seen everything that these nodes held then.
-   * Undefined if unknown.
-   */
+  /** Returns the time (Unix microseconds), if known, up to which a reader at `position` has all of these nodes' data. */
   knownUntil(nodes: Iterable<NodeId>, position: number): number | undefined {
     let until: number | undefined;
     for (const node of nodes) {

@@ -17,10 +17,7 @@ export interface WatchedReplicas {
   readonly self: NodeId;
 }
 
-/**
- * Returns the replicas and positions to follow next. Returns `point` itself if nothing changes, or `undefined` if a gap is
- * unavoidable.
- */
+/** Returns the replicas and positions to follow: `point` itself if nothing changes, or `undefined` if there is a gap. */
 export function moveWatch(
   point: ResumePoint,
   { partitions, replicasOf, self }: WatchedReplicas,

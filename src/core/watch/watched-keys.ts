@@ -54,7 +54,6 @@ export class ChangeWaits {
     if (waits?.size === 0) this.#byKey.delete(name);
   }
 
-  /** Notifies the readers that are waiting for this key. */
   changed(partition: PartitionId, recordKey: Uint8Array, position: number): void {
     const waits = this.#byKey.size === 0 ? undefined : this.#byKey.get(this.#nameOf(recordKey));
     if (waits !== undefined)
