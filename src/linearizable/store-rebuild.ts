@@ -1,11 +1,11 @@
 /**
- * Brings a store that takes the place of a lost one up to date, so that it gets its vote soon (store-catch-up.ts).
+ * Brings the replacement for a lost store up to date, so that it can vote soon (store-catch-up.ts).
  *
- * An empty store first copies its linearizable keys in blocks, because comparisons would fetch them one by one. It promises nothing
- * meanwhile: after a promise it would have to refuse all older records of the partition, and their leader would have to write each
- * of them again. Like any owner that does not answer, it only leaves the decisions to the others.
+ * An empty store first copies its linearizable keys in bulk, because anti-entropy would fetch them one by one. It makes no promises
+ * during the copy. After a promise it would have to reject all older records of the partition, and the leader would have to rewrite
+ * each of them. Abstaining is safe, because it looks like an unresponsive acceptor.
  *
- * The copy does not have to be complete. Comparisons follow, and only they count.
+ * The copy may be incomplete. Correctness depends only on the anti-entropy exchanges that follow.
  */
 
 import type { CopyCounts, CopyRequest } from '../core/cluster-map/copy-sources.ts';
@@ -23,7 +23,7 @@ export interface StoreRebuildDependencies {
   readonly env: Pick<Env, 'timers'>;
   readonly log: Logger;
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
-  /** Returns whether all partitions are complete. A newer map ends the copy early. */
+  /** Returns true if all partitions were copied. A newer map ends the copy early. */
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
   /** A function, because anti-entropy waits for the copy and is therefore created after this service. */
   readonly comparing: () => {
@@ -32,9 +32,9 @@ export interface StoreRebuildDependencies {
   };
 }
 
-/** How often comparisons that are still needed are brought forward. */
+/** How often to request the anti-entropy exchanges that are still needed. */
 const compareEveryMs = 1_000;
-/** A new map or a broken connection ends an attempt to copy. An owner that stays away must not keep the store from voting. */
+/** A new map or a lost connection ends an attempt. Attempts are limited so that a down replica can't keep the store from voting. */
 const attemptsMax = 8;
 const retryMs = 500;
 
@@ -43,9 +43,9 @@ export class StoreRebuild implements BackgroundService {
   readonly #tasks: TaskGroup;
   readonly #replicaId: number;
   readonly #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
-  /** The partitions that earlier attempts have left. */
+  /** The partitions that earlier attempts didn't finish. */
   #missing: Set<PartitionId> | undefined;
-  /** Whether the store was empty at the start, and its attempts to copy have not ended. */
+  /** True if the store was empty at startup and has not finished its copy attempts. */
   #isCopyDue: boolean;
   #copying: Promise<void> | undefined;
   #timer: Timer | undefined;
@@ -63,7 +63,7 @@ export class StoreRebuild implements BackgroundService {
     this.#isCopyDue = store.isEmpty;
   }
 
-  /** While this is true, the store must neither vote nor be compared with. */
+  /** While this is true, the store must not vote or take part in anti-entropy. */
   get isCopying(): boolean {
     return this.#isCopyDue && this.#isAwaitingVote;
   }
@@ -77,7 +77,7 @@ export class StoreRebuild implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Whether the current map names this store as the successor of a lost one. */
+  /** True if the current map names this store as the replacement for a lost one. */
   get #isAwaitingVote(): boolean {
     const { map, self } = this.#deps.layout;
     return isAwaitingVote(map, self.id, this.#replicaId);
@@ -93,7 +93,7 @@ export class StoreRebuild implements BackgroundService {
   async #copy(signal: AbortSignal): Promise<void> {
     try {
       for (let attempt = 0; attempt < attemptsMax && this.#isAwaitingVote; attempt++) {
-        // The first attempt also uses a timer, so that it does not delay the adoption of the map, which clients wait for.
+        // Even the first attempt is deferred, so that it doesn't delay adopting the map, which clients wait for.
         await sleep(this.#deps.env.timers, attempt === 0 ? 0 : retryMs, signal);
         if (signal.aborted || !this.#isAwaitingVote || (await this.#copyMissing(signal))) return;
       }
@@ -103,7 +103,7 @@ export class StoreRebuild implements BackgroundService {
     }
   }
 
-  /** Returns whether all linearizable keys that this node owns are copied. */
+  /** Returns true if all of this node's linearizable keys have been copied. */
   async #copyMissing(signal: AbortSignal): Promise<boolean> {
     const { log, layout, copyPartitions } = this.#deps;
     const self = layout.self.id;
@@ -120,10 +120,7 @@ export class StoreRebuild implements BackgroundService {
     const wanted = this.#missing ?? placements.flatMap((placement) => placement.ownedPartitions(self));
     const missing = new Set([...wanted].filter((partition) => ownersOf(partition).length > 0));
     this.#missing = missing;
-    log.info(
-      { partitions: missing.size },
-      'this store replaces a lost one, and copies its linearizable keys',
-    );
+    log.info({ partitions: missing.size }, 'this store replaces a lost one; copying its linearizable keys');
     const counts = this.#counts;
     const isDone = await copyPartitions({ missing, counts, ownersOf, isUrgent: true }, signal);
     log.info({ ...counts, partitionsLeft: missing.size }, `copied ${counts.records} linearizable keys`);

@@ -16,7 +16,7 @@ import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-call
 export interface MemberLinks {
   link(node: NodeId): Pick<PeerLink, 'call' | 'connected' | 'peer'>;
   joiningStream(node: NodeId, address?: MemberAddress): FrameStream;
-  /** This node itself is always up. */
+  /** Always returns true for this node. */
   isUp(node: NodeId): boolean;
 }
 
@@ -59,7 +59,6 @@ export class MemberReports {
     this.#clock = clock;
   }
 
-  /** Asks each member of the map once. */
   async ask(map: ClusterMap): Promise<ReadonlyMap<NodeId, ChangeProgress>> {
     const reports = new Map<NodeId, ChangeProgress>();
     const askOne = async ({ id }: { readonly id: NodeId }): Promise<void> => {

@@ -12,7 +12,7 @@ const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [
   ReturnType<typeof nodeId>,
 ];
 
-/** Plans a change and applies it, on one member. */
+/** Plans and applies a change on one member. */
 async function change(cluster: ReconfiguringCluster, wish: ChangeWish, at = 'n1'): Promise<void> {
   const { administration } = cluster.member(at).reconfiguration;
   const plan = await administration.plan(wish);
@@ -21,7 +21,7 @@ async function change(cluster: ReconfiguringCluster, wish: ChangeWish, at = 'n1'
   if (outcome.kind === 'refused') throw new Error(outcome.reason);
 }
 
-test('a node that waits becomes a member in four maps, and every store refuses earlier releases from then on', async () => {
+test('a waiting node joins in four maps, and every store then locks out earlier releases', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   await change(cluster, { add: [n4] });
@@ -38,7 +38,7 @@ test('a node that waits becomes a member in four maps, and every store refuses e
   expect(seen).toMatchObject({ state: 'done', mapNumber: 5 });
 });
 
-test('the other members take a new map while its proposer is still storing it', async () => {
+test('other members adopt a new map while the proposer is still storing it', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   const proposer = cluster.member('n1');
@@ -58,7 +58,7 @@ test('the other members take a new map while its proposer is still storing it', 
   expect(versions()).toEqual([2, 2, 2, 2]);
 });
 
-test('a node that was removed refuses changes while it stops', async () => {
+test('a removed node rejects changes while it shuts down', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3 n4');
   await change(cluster, { remove: [n4] });
   await cluster.pass(10_000);
@@ -66,11 +66,11 @@ test('a node that was removed refuses changes while it stops', async () => {
   const settings = { name: 'sessions', replication: 3 } as Bucket;
   expect(await cluster.outcomeOf(administration.createBucket(settings))).toMatchObject({
     cause: 'state',
-    reason: 'n4 is no member any more: ask another node',
+    reason: 'n4 is no longer a member; send the request to another node',
   });
 });
 
-test('every member gives a plan the same id, and applies the plan of another', async () => {
+test('all members compute the same plan ID and can apply a plan from another member', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   const [one, other] = ['n1', 'n3'].map((id) => cluster.member(id).reconfiguration.administration);
@@ -86,24 +86,24 @@ test('every member gives a plan the same id, and applies the plan of another', a
   expect(await one?.apply('000000')).toMatchObject({ cause: 'request' });
 });
 
-test('the first change needs every member, and none of an earlier release', async () => {
+test('the first change requires every member to be up and upgraded', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 0 };
   await expect(change(cluster, { add: [n4] })).rejects.toThrow(
-    'n3 runs 0.1.0, which does not know cluster maps: upgrade it first',
+    'n3 runs 0.1.0, which does not support cluster maps; upgrade it first',
   );
   cluster.member('n3').isUp = false;
-  await expect(change(cluster, { add: [n4] })).rejects.toThrow('n3 is not up');
+  await expect(change(cluster, { add: [n4] })).rejects.toThrow('n3 is down');
   await cluster.join('n5');
   cluster.member('n2').isUp = false;
   const [n3, n5] = [nodeId('n3'), nodeId('n5')];
   const tooMany = { replace: [[n2, n4] as const, [n3, n5] as const], lost: [n2, n3] };
-  await expect(change(cluster, tooMany)).rejects.toThrow('more than half of the 3 members');
+  await expect(change(cluster, tooMany)).rejects.toThrow('a majority of the 3 members');
   for (const { identity } of cluster.members.values()) expect(identity.format).toBe(1);
 });
 
-test('status names whom a change waits for, and a member that is away takes it back to the first step', async () => {
+test('status shows what a change is waiting for, and an unreachable member reverts it to the copy phase', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   cluster.member('n4').isDone = false;
@@ -129,7 +129,7 @@ test('status names whom a change waits for, and a member that is away takes it b
   expect(cluster.member('n3').steps.slice(-3)).toEqual(['both', 'tidy', 'settled']);
 });
 
-test('an abort leaves the members that there were', async () => {
+test('an abort keeps the original members', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   cluster.member('n4').isDone = false;
@@ -139,10 +139,10 @@ test('an abort leaves the members that there were', async () => {
   expect(await cluster.outcomeOf(administration.abort())).toMatchObject({ kind: 'decided' });
   await cluster.pass(5_000);
   expect(await cluster.outcomeOf(administration.status())).toMatchObject({
-    waitsFor: ['n4 cannot be reached'],
+    waitsFor: ['n4 is unreachable'],
   });
   expect(await administration.abort()).toMatchObject({
-    reason: expect.stringContaining('is being taken back'),
+    reason: expect.stringContaining('is being aborted'),
   });
   await cluster.outcomeOf(administration.abort({ lost: [n4] }));
   await cluster.pass(3_000);
@@ -153,7 +153,7 @@ test('an abort leaves the members that there were', async () => {
   expect(status.change?.state).toBe('aborted');
 });
 
-test('a plan that is applied during a copy takes the place of the first, and a node that it leaves out starts anew', async () => {
+test('a new plan replaces one in the copy phase, and a node that it drops must start over', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   await cluster.join('n5');
@@ -167,7 +167,7 @@ test('a plan that is applied during a copy takes the place of the first, and a n
   expect(cluster.member('n4').layout.isMember('n4')).toBe(false);
 });
 
-test('a change ends without a member that dies while all tidy up', async () => {
+test('a change finishes without a member that dies in the cleanup phase', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   await change(cluster, { add: [n4] });
@@ -175,14 +175,14 @@ test('a change ends without a member that dies while all tidy up', async () => {
   cluster.member('n2').isUp = false;
   await cluster.pass(20_000);
   const { administration } = cluster.member('n1').reconfiguration;
-  expect((await cluster.outcomeOf(administration.status())).waitsFor).toEqual(['n2 cannot be reached']);
+  expect((await cluster.outcomeOf(administration.status())).waitsFor).toEqual(['n2 is unreachable']);
   await cluster.outcomeOf(administration.abort({ lost: [n2] }));
   await cluster.pass(5_000);
   const { map } = cluster.member('n1').layout;
   expect([map.change, map.lost, map.present.members.length]).toEqual([undefined, [], 4]);
 });
 
-test('a node that leaves hears of the map that it is no member of, also if it was the only decider', async () => {
+test('a departing node receives the map that removes it, even if it was the only voter', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2');
   await cluster.join('n4');
   await change(cluster, { replace: [[n1, n4]] }, 'n2');
@@ -193,7 +193,7 @@ test('a node that leaves hears of the map that it is no member of, also if it wa
   }
 });
 
-test('a change ends also when its decider fails after only the node that leaves has heard of the last map', async () => {
+test('a change finishes if its voter crashes after sending the last map only to the departing node', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3 n4');
   await change(cluster, { remove: [n4] });
   const leaving = cluster.member('n4');
@@ -207,7 +207,7 @@ test('a change ends also when its decider fails after only the node that leaves 
   for (const id of ['n2', 'n3']) expect(cluster.member(id).steps).toEqual(leaving.steps);
 });
 
-test('a lost member is replaced without it, and its store may not come back', async () => {
+test('a lost member is replaced without its participation, and its store cannot rejoin', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   const { administration } = cluster.member('n2').reconfiguration;
@@ -222,7 +222,7 @@ test('a lost member is replaced without it, and its store may not come back', as
   expect([map.change, map.lost]).toEqual([undefined, [cluster.member('n1').identity.replicaId]]);
 });
 
-test('a decider with an empty disk votes again when a map names its new store', async () => {
+test('a voter with an empty disk votes again once a map names its new store', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   const { administration } = cluster.member('n2').reconfiguration;
   const bucket = cluster.member('n1').layout.buckets.get('default') as Bucket;
@@ -240,7 +240,7 @@ test('a decider with an empty disk votes again when a map names its new store', 
   expect(await administration.updateBucket('carts', {})).toMatchObject({ cause: 'request' });
 });
 
-test('two operators cannot begin two changes', async () => {
+test('only one of two concurrent changes starts', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   await cluster.join('n5');
@@ -257,7 +257,7 @@ test('two operators cannot begin two changes', async () => {
   expect(cluster.member('n2').steps).toEqual(cluster.member(n2).steps);
 });
 
-test('the name of a deleted bucket is free when every member has dropped its keys, also one that was down', async () => {
+test('the name of a deleted bucket is released once all members have dropped its keys, including one that was down', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   const { administration } = cluster.member('n2').reconfiguration;
   const bucket = { ...(cluster.member('n1').layout.buckets.get('default') as Bucket), name: 'sessions' };
@@ -265,9 +265,9 @@ test('the name of a deleted bucket is free when every member has dropped its key
   await change(administration.createBucket(bucket));
   await change(administration.createBucket({ ...bucket, name: 'carts' }));
   cluster.member('n3').isUp = false;
-  // It may run a release that would be locked out.
+  // The member that is down may run a release that would be locked out.
   const rejected = await administration.deleteBucket('carts');
-  expect(rejected).toMatchObject({ cause: 'state', reason: expect.stringContaining('n3 is not up') });
+  expect(rejected).toMatchObject({ cause: 'state', reason: expect.stringContaining('n3 is down') });
   cluster.member('n3').isUp = true;
   await change(administration.deleteBucket('carts'));
   expect([...cluster.members.values()].map(({ identity }) => identity.format)).toEqual([3, 3, 3]);
@@ -287,7 +287,7 @@ test('the name of a deleted bucket is free when every member has dropped its key
   expect(await administration.deleteBucket('default')).toMatchObject({ cause: 'request' });
 });
 
-test('the only node is replaced, though the new one is taken for down when it becomes the owner', async () => {
+test('replaces the only node even if the new one appears to be down when it takes over', async () => {
   const cluster = await ReconfiguringCluster.of('n1');
   await cluster.join('n2');
   await change(cluster, { replace: [[n1, n2]] });
@@ -301,7 +301,7 @@ test('the only node is replaced, though the new one is taken for down when it be
   expect(steps.at(-1)).toBe('settled');
 });
 
-test('a plan says which keys are lost, also while they are to get more copies', async () => {
+test('a plan warns about lost keys even while the replication factor is being raised', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   const { administration } = cluster.member('n1').reconfiguration;
   await cluster.outcomeOf(administration.updateBucket('default', { replication: 1 }));
@@ -311,15 +311,15 @@ test('a plan says which keys are lost, also while they are to get more copies', 
   await cluster.outcomeOf(administration.updateBucket('default', { replication: 3 }));
   cluster.member('n2').isUp = false;
   const plan = await administration.plan({ replace: [[n2, n4]], lost: [n2] });
-  expect(plan.kind === 'planned' && plan.notes.join()).toContain('their keys are lost');
+  expect(plan.kind === 'planned' && plan.notes.join()).toContain('their keys will be lost');
 });
 
-test('a bucket that may have been created after all is not refused because it is there', async () => {
+test('does not report that a bucket exists if an earlier attempt may have created it', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   cluster.member('n4').isDone = false;
   await change(cluster, { add: [n4] });
-  // The votes for the map of n3 are stored, and their answers are lost.
+  // The votes for n3's map are stored, but the responses are lost.
   for (const id of ['n1', 'n2']) {
     const { calls } = cluster.member(id).reconfiguration;
     const { voteOnMap } = calls;
@@ -327,7 +327,7 @@ test('a bucket that may have been created after all is not refused because it is
       const vote = await voteOnMap(call, context);
       if (context.node !== 'n3' || call.map === '') return vote;
       await new Promise<void>((resolve) => cluster.env.timers.after(3_000, resolve));
-      return replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, 'stands for a time-out');
+      return replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, 'simulated timeout');
     };
     Object.assign(calls, { voteOnMap: voteWithoutResponse });
   }
@@ -336,7 +336,7 @@ test('a bucket that may have been created after all is not refused because it is
   const outcome = await cluster.outcomeOf(reconfiguration.administration.createBucket(bucket));
   expect(outcome).toMatchObject({
     cause: 'unreachable',
-    reason: expect.stringContaining('It may still happen'),
+    reason: expect.stringContaining('It may still take effect'),
   });
   expect(layout.buckets.has('sessions')).toBe(true);
 });

@@ -1,4 +1,4 @@
-/** Connects the parts that a node needs to follow the cluster map, to vote on it and to advance changes. */
+/** Wires together the components that adopt cluster maps, vote on them and drive membership changes. */
 
 import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -35,7 +35,7 @@ export class Reconfiguration implements BackgroundService {
   readonly keeper: MapKeeper;
   readonly fetcher: MapFetcher;
   readonly administration: Administration;
-  /** Serves the requests of peers. */
+  /** The handlers for peer requests. */
   readonly calls: MapCallHandlers;
   readonly #driver: ChangeDriver;
 
@@ -69,7 +69,7 @@ export class Reconfiguration implements BackgroundService {
     layout.onChange((map, before) => logMap(log, map, before));
   }
 
-  /** Starts to advance changes whenever this node is a voter. */
+  /** Starts the change driver, which is active whenever this node is a voter. */
   start(): void {
     this.#driver.start();
   }
@@ -80,14 +80,14 @@ export class Reconfiguration implements BackgroundService {
 }
 
 const stepTexts = {
-  copy: 'next owners copy their partitions; until they have them the present ones decide alone',
-  both: 'present and next owners decide together',
-  tidy: 'the new owners decide; former ones hand over what they still hold',
+  copy: 'copy phase; the new replicas are copying their partitions, and quorums use only the old replicas',
+  both: 'joint phase; quorums need both the old and the new replicas',
+  tidy: 'cleanup phase; the former replicas are transferring their remaining data',
 } as const;
 
 function logMap(log: Logger, { number, change, present }: ClusterMap, before: ClusterMap): void {
   const members = present.members.map(({ id }) => id);
-  const text = change === undefined ? 'no change is under way' : stepTexts[change.step];
+  const text = change === undefined ? 'no change is in progress' : stepTexts[change.step];
   log.info(
     { map: number, before: before.number, step: change?.step, members },
     `cluster map ${number}: ${text}`,

@@ -16,7 +16,7 @@ import { LinearizableRecords } from './linearizable-records.ts';
 import { type NewestRecord, PendingRecords } from './pending-records.ts';
 import { RecordCache } from './record-cache.ts';
 
-/** An owner with an empty store. */
+/** Opens an acceptor with an empty store. */
 async function openOwner(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
   const engine = new ControlledEngine();
   const env = systemEnv();
@@ -38,7 +38,7 @@ const keyOf = (name: string): AskedKey => ({
   ...{ recordKey: Buffer.from(`locks\0${name}`), replication: 3, partition: partitionId(1) },
 });
 
-/** A record that a leader wrote in this round. */
+/** Builds a record written under the given ballot. */
 function recordOf(round: number, counter = 1): Uint8Array {
   const stamp = stampOf(round, counter);
   return encodeLinearizableRecord(
@@ -47,7 +47,7 @@ function recordOf(round: number, counter = 1): Uint8Array {
   );
 }
 
-test('an empty store copies keys of all rounds, in any order', async () => {
+test('an empty store accepts copies from any ballot, in any order', async () => {
   const owner = await openOwner();
   const rounds = [5, 3, 7, 1];
   for (const round of rounds) {
@@ -59,7 +59,7 @@ test('an empty store copies keys of all rounds, in any order', async () => {
     expect(owner.own(keyOf(`k${round}`))).toMatchObject({ stamp: stampOf(round, 1) });
 });
 
-test('a copy obeys the promise', async () => {
+test('a copy must respect the promise', async () => {
   const owner = await openOwner();
   owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
   expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
@@ -67,17 +67,17 @@ test('a copy obeys the promise', async () => {
   expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('known');
 });
 
-test('a new store copies older records when all leaders that it has promised anything are gone', async () => {
+test('a new store accepts older copies once all leaders that it has promised are gone', async () => {
   let roundsFrom = 0;
   const owner = await openOwner(() => roundsFrom);
   owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
   expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
-  // Most owners have lost their disks since.
+  // Most replicas then lose their disks.
   roundsFrom = 100;
   expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
 });
 
-test('a leader hears of the later round of a record that was copied, and does not take its write for stored', async () => {
+test('rejects a write below the ballot of a copied record and reports that ballot to the leader', async () => {
   const owner = await openOwner();
   const key = keyOf('k');
   const leader = { store: 1, process: 1 };
@@ -86,7 +86,7 @@ test('a leader hears of the later round of a record that was copied, and does no
   const rejected = { kind: 'refused', round: 5, leader: undefined };
   expect(owner.response(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(rejected);
   expect(owner.response(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(rejected);
-  // Of other keys it is still the leader.
+  // The leader can still write other keys.
   expect(owner.response(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind).toBe(
     'done',
   );
@@ -96,7 +96,7 @@ test('a leader hears of the later round of a record that was copied, and does no
   expect(other).toEqual({ kind: 'refused', round: 4, leader });
 });
 
-/** An owner whose disk can be read again after it has failed for a moment. */
+/** Creates an acceptor whose disk has transient read errors. */
 function ownerAfterReadErrors() {
   const held = new Map<string, NewestRecord>();
   let isFailing = false;
@@ -123,21 +123,21 @@ function ownerAfterReadErrors() {
   return { owner, store, whileFailing };
 }
 
-test('a leader whose disk has failed for a moment does not take a copy for its newest record', () => {
+test('a leader does not trust a copy after a transient read error', () => {
   const { owner, store, whileFailing } = ownerAfterReadErrors();
   store('k', 1);
   const first = whileFailing(() => [store('k', 2), store('k', 3)]);
   expect(first).toEqual([2, 2].map((corruption) => ({ kind: 'damaged', damage: corruption })));
-  // Another owner has missed the last write, and sends what it has.
+  // Another replica missed the last write and sends its stale record.
   expect(owner.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
   expect(owner.own(keyOf('k'))).toBeUndefined();
-  // What was written to repair the first damage must not replace the copy.
+  // A repair for the first corruption must not overwrite the copy.
   expect(whileFailing(() => store('k', 4))).toEqual({ kind: 'damaged', damage: 3 });
   store('k', 5);
   expect(owner.own(keyOf('k'))).toMatchObject({ stamp: stampOf(1, 5) });
 });
 
-test('and relies on none of its records if more have failed than it remembers', () => {
+test('a leader trusts none of its records after the corruption IDs overflow', () => {
   const { owner, store, whileFailing } = ownerAfterReadErrors();
   store('0', 1);
   whileFailing(() => {

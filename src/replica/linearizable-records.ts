@@ -1,7 +1,6 @@
 /**
- * This node as an owner of linearizable keys, which answers leaders and readers. core/linearizable/acceptor.ts decides the
- * answers. The decision, the look at the stored record and the queueing of changes happen in one piece. The caller must not pass
- * the answer on before all of that is on stable storage.
+ * This node's Paxos acceptor for linearizable keys. The logic is in core/linearizable/acceptor.ts. Reading the record, deciding and
+ * queueing the changes happen in one synchronous step. The caller must not send the response until the changes are durable.
  */
 
 import { MalformedError } from '../core/binary.ts';
@@ -35,35 +34,32 @@ export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
   readonly crc32: (bytes: Uint8Array) => number;
-  /** Leaders may only take greater rounds than this: see `ClusterMap`. */
+  /** Leaders may only use ballots above this one. See `ClusterMap`. */
   readonly roundsFrom: () => number;
-  /** For how long this store has held the newest record of a key that expires, in elapsed time. */
+  /** Returns how long this store has held an expiring record, in elapsed time. */
   readonly ageMs: (key: AskedKey, record: Uint8Array) => number;
-  /** When this process began, in microseconds since 1970. */
+  /** The start time of this process, in microseconds since 1970. */
   readonly startedAtMicros: number;
 }
 
-/**
- * The most damaged records whose damage is named. If there are more, all get new names, and what was written to repair them is
- * written again.
- */
+/** The maximum number of corruption IDs to track. On overflow, all corrupt records get new IDs and their repairs are redone. */
 const damagesMax = 10_000;
 
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
-  /** By key: see `HeldRecord`. */
+  /** The corruption ID of each corrupt key. See `HeldRecord`. */
   readonly #damages = new Map<string, number>();
   #lastCorruption: number;
-  /** Then a leader no longer relies on any record of this store, until the process starts again. */
+  /** Set when the corruption IDs overflow. Until the next restart, the leader then trusts none of this store's records. */
   #hasForgottenDamages = false;
 
   constructor(dependencies: LinearizableRecordsDependencies) {
     this.#deps = dependencies;
-    // No other process of this store has used these names.
+    // Starting at the current time avoids reusing IDs from an earlier run.
     this.#lastCorruption = dependencies.startedAtMicros;
   }
 
-  /** Promises a round unless a greater one was promised. Throws EngineError, like all methods. */
+  /** Promises a ballot unless a higher one was already promised. Throws EngineError, as all methods here do. */
   promise(place: KeyPartition, { round, leader }: PromiseQuery): Queued<OwnerReply> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -76,7 +72,7 @@ export class LinearizableRecords {
     return { outcome, stored: promises.storing(place) };
   }
 
-  /** Throws MalformedError if the record is not one of a linearizable key. */
+  /** Throws MalformedError if the record is not a linearizable record. */
   response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply> {
     const newest = this.#deps.pending.newest(key);
     const call = callOf(query, this.#deps.crc32);
@@ -87,8 +83,8 @@ export class LinearizableRecords {
   }
 
   /**
-   * Stores a record that another owner has sent because this one may lack it: a copy (see `OwnerCall`). Of two records the one
-   * with the greater stamp stays. `refused`: the leader has to write the key again.
+   * Stores a record copied from another replica (see `OwnerCall`), unless the local version is at least as new. If the result is
+   * `refused`, the leader must rewrite the key.
    */
   take(key: AskedKey, record: Uint8Array): Queued<'stored' | 'known' | 'refused'> {
     const newest = this.#deps.pending.newest(key);
@@ -100,7 +96,7 @@ export class LinearizableRecords {
     return { outcome: outcome.kind === 'done' ? 'stored' : 'refused', stored };
   }
 
-  /** `newest`: what this store held until now, looked up in the same piece. `record`: what the call brings. */
+  /** `newest` is the current record, which must have been read in the same synchronous step. `record` is the incoming one. */
   #decide(
     key: AskedKey,
     newest: NewestRecord,
@@ -110,23 +106,20 @@ export class LinearizableRecords {
     const { pending, promises } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
-    // This is queued before the record, because a crash may cut the queue anywhere.
+    // Queue the promise before the record, because a crash may cut the queue at any point.
     if (promise !== before) void this.#keep(key, promise);
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
-      // Copied, because the bytes are part of a frame, and records that are read stay in memory.
+      // Copy the bytes, because they belong to a network frame and the record may be cached.
       stored = pending.write(key, newest, new Uint8Array(record), { sync: true, lasting: true });
       if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
     return { outcome: response, stored: both(promises.storing(key), stored) };
   }
 
-  /**
-   * What this store holds for a key, including what is on its way to the disk. `undefined`: nothing that can be read or relied
-   * on.
-   */
+  /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
   own(key: AskedKey): LinearizableRecord | undefined {
-    // The disk may have failed only once, but then this store lacks what the leader wrote meanwhile.
+    // Even after a transient read error, this store may lack what the leader wrote during the error.
     if (this.#hasForgottenDamages) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key);
@@ -135,14 +128,14 @@ export class LinearizableRecords {
     return decodeLinearizableRecord(newest.bytes);
   }
 
-  /** For how long this store has held a record that expires. `undefined`: the store has another record, or none. */
+  /** Returns how long this store has held an expiring record, or `undefined` if it doesn't hold that version. */
   ageMs(key: AskedKey, { stamp }: LinearizableRecord): number | undefined {
     const newest = this.#deps.pending.newest(key);
     if (newest.kind !== 'found' || stampOfRecord(newest.bytes) !== stamp) return undefined;
     return this.#deps.ageMs(key, newest.bytes);
   }
 
-  /** Takes over the promises of another owner, because this store will vote together with it, or in the place of one that did. */
+  /** Adopts another acceptor's promise, because this store will vote alongside it or replace a store that did. */
   async learn(place: KeyPartition, { round, leader, floor }: PartitionPromise): Promise<void> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -154,7 +147,7 @@ export class LinearizableRecords {
 
   #keep(place: KeyPartition, promise: PartitionPromise): Promise<void> {
     const stored = this.#deps.promises.put(place, promise);
-    // The caller that answers waits for the same promise of the store, and learns of its failure.
+    // The caller awaits the same write before it responds, and handles any failure.
     stored.catch(() => undefined);
     return stored;
   }
@@ -171,10 +164,10 @@ export class LinearizableRecords {
     }
   }
 
-  /** A record has taken the place of one that was damaged. Later damage of the key is another event. */
+  /** Clears the key's corruption ID after its record is replaced, so that later corruption gets a new ID. */
   #replaced(name: string, { kind }: OwnerCall): void {
     const wasCorrupt = this.#damages.delete(name);
-    // A copy may be older than what the leader wrote while the disk failed, so `own` must still not rely on it.
+    // A copy may be older than what the leader wrote during the corruption, so `own` must still not trust it.
     if (wasCorrupt && kind === 'copy') this.#corruptionOf(name);
   }
 
@@ -190,7 +183,7 @@ export class LinearizableRecords {
     return this.#lastCorruption;
   }
 
-  /** `newest`: what was held before. `isWanted`: whether the caller asks for the record. */
+  /** `newest` is the record from before the request. `isWanted` is true if the response should include it. */
   #replyOf(
     place: KeyPartition,
     response: OwnerResponse,
@@ -199,7 +192,7 @@ export class LinearizableRecords {
   ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (response.kind === 'refused') {
-      // If the record has a later round than the promised one, its leader is not known.
+      // If the record's ballot is higher than the promised one, its leader is unknown.
       return { ...response, leader: response.round === round ? leader : undefined };
     }
     if (response.kind === 'damaged') return response;
@@ -226,10 +219,10 @@ function callOf(query: OwnerQuery, crc32: (bytes: Uint8Array) => number): OwnerC
   }
 }
 
-/** A store can hold such a record only if this program is wrong. The record is neither damaged nor absent. */
+/** A record of the wrong kind indicates a bug, so it must not be treated as corrupt or absent. */
 function requireLinearizable(bytes: Uint8Array): void {
   if (!isLinearizableRecord(bytes))
-    throw new MalformedError(`the bucket is linearizable, and its key has a record of format ${bytes[0]}`);
+    throw new MalformedError(`the bucket is linearizable, but the key's record has format ${bytes[0]}`);
 }
 
 function both(one: Promise<void> | undefined, other: Promise<void> | undefined): Promise<void> | undefined {

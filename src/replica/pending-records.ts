@@ -1,10 +1,9 @@
 /**
- * Records that are decided but not yet on the disk. Writes of one key do not wait for the disk in between. The next write starts
- * from what the last one decided, and a hundred writes of a hot key share one fsync.
+ * Tracks record changes that are not yet on disk. Each write to a key builds on the previous one without waiting for the disk, so a
+ * hundred writes to a hot key can share one fsync.
  *
- * Reading, deciding and queueing happen in one piece without an await, so two writes can never read the same clock and create the
- * same dot. Stores with threads need a lock for that. A write is acknowledged only after it is stored, and therefore after
- * everything that it started from. Readers get only what is on the disk.
+ * Reading, deciding and queueing happen in one synchronous step, so two writes can never read the same clock and create the same
+ * dot. A write is acknowledged only after it and the writes that it builds on are stored. Readers see only stored records.
  */
 
 import { MalformedError } from '../core/binary.ts';
@@ -25,69 +24,59 @@ import {
 /** Writes and removals are stored in the order of the calls. */
 export type Records = Pick<RecordStore, 'failure' | 'read' | 'write' | 'remove'>;
 
-/**
- * Called for every change of a record, before the change is queued for the disk and in one piece with that. The Merkle trees in
- * production.
- */
+/** Observes every record change, synchronously and just before it is queued. The Merkle trees implement this. */
 export interface RecordChanges {
-  /** `before` and `after`: the bytes of the record, `undefined` for none. `sync`: whether the change goes to stable storage. */
+  /** `before` and `after` are encoded records, or `undefined` for none. `sync` is true if the change will be fsynced. */
   changed(
     place: RecordPlace,
     before: Uint8Array | 'damaged' | undefined,
     after: Uint8Array | undefined,
     sync: boolean,
   ): void;
-  /** Whether the whole partition is being read from the disk. Then `before` must be what the disk holds, including damage. */
+  /** Returns true while the partition is being scanned. `before` must then reflect the disk, including any corruption. */
   isWalked(partition: PartitionId): boolean;
 }
 
-/** The result of `PendingRecords.remove`. */
 export type RemovedRecord =
   | { readonly kind: 'removed'; readonly stored: Promise<void> }
-  /** Nothing is stored for the key. */
   | { readonly kind: 'absent' }
-  /** The record is being written, fails its checksum, or `mayRemove` refused. */
+  /** The record is being written or is corrupt, or `mayRemove` returned false. */
   | { readonly kind: 'kept' };
 
-/** What this replica holds for a key, including changes on their way to the disk. */
+/** The latest state of a key on this replica, including pending changes. */
 export type CurrentRecord =
   | {
       readonly kind: 'found';
       readonly record: VersionedRecord;
       readonly bytes: Uint8Array;
-      /** Resolves when the record is on the disk. `undefined`: it already is. */
+      /** Resolves when the record is on disk. `undefined` if it already is. */
       readonly stored: Promise<void> | undefined;
     }
   | { readonly kind: 'absent' }
   | { readonly kind: 'damaged' };
 
-/** The same, not decoded. */
+/** Like `CurrentRecord`, but not decoded. */
 export type NewestRecord =
   | { readonly kind: 'found'; readonly bytes: Uint8Array; readonly stored: Promise<void> | undefined }
-  /** `stored`: resolves when the removal is on the disk. */
+  /** `stored` resolves when a pending removal is on disk. */
   | { readonly kind: 'absent'; readonly stored: Promise<void> | undefined }
   | { readonly kind: 'damaged' };
 
-/** What a reader gets. */
 export type ReadRecord = CachedRecord | Exclude<StoredRead, { readonly kind: 'found' }>;
 
-/**
- * Does not contain the decoded record. Keeping its dozen objects until the disk has answered would cost the garbage collector
- * more than decoding the bytes again for the next write.
- */
+/** Omits the decoded record, because keeping its objects alive until the write completes costs more in GC than decoding again. */
 interface Pending extends PendingChange {
   readonly lasting: boolean;
   readonly unread: boolean;
 }
 
-/** New records of one partition that are stored together: see `PendingRecords.writeNew`. */
+/** New records of one partition that share a batch. See `PendingRecords.writeNew`. */
 interface NewRecords {
   readonly partition: PartitionId;
   readonly stored: Promise<void>;
   readonly records: { readonly place: RecordPlace; readonly bytes: Uint8Array }[];
 }
 
-/** The most damaged records that are remembered. */
 const corruptMax = 1_024;
 const absent: CurrentRecord = { kind: 'absent' };
 const corrupt = { kind: 'damaged' } as const;
@@ -97,12 +86,12 @@ export class PendingRecords {
   readonly #changes: RecordChanges;
   readonly #cache: RecordCache;
   readonly #queued = new SharedWait<Pending>((pending, error) => this.#ended(pending, error));
-  /** Records on their way to the disk that are not in the cache. */
+  /** Pending records that have not been added to the cache. */
   #new: NewRecords[] = [];
-  /** For each key, the number of the last time that its record was found damaged. */
+  /** For each corrupt key, the value of `#timesCorrupt` when the corruption was last detected. */
   readonly #corrupt = new Map<string, number>();
   #timesCorrupt = 0;
-  /** The same for all keys that are not in `#damaged`. It changes when keys are forgotten. */
+  /** The value for all keys that are not in `#corrupt`. It changes whenever that map is cleared. */
   #forgottenCorruption = 0;
 
   constructor(records: Records, changes: RecordChanges, cache: RecordCache) {
@@ -111,24 +100,24 @@ export class PendingRecords {
     this.#cache = cache;
   }
 
-  /** Keys with a write on its way to the disk. */
+  /** The number of keys with a pending write. */
   get size(): number {
     return this.#new.reduce((sum, { records }) => sum + records.length, this.#cache.changes);
   }
 
-  /** Whether a change of the record is on its way to the disk. */
+  /** Returns true if the key has a pending change. */
   has(recordKey: Uint8Array): boolean {
     this.#enterNew();
     return this.#cache.get(nameOf(recordKey))?.change !== undefined;
   }
 
-  /** Resolves when the newest change of the record is on the disk. `undefined`: it is. */
+  /** Returns a promise for the key's latest pending change, or `undefined` if there is none. */
   storing(recordKey: Uint8Array): Promise<void> | undefined {
     this.#enterNew();
     return this.#cache.get(nameOf(recordKey))?.change?.stored;
   }
 
-  /** Throws EngineError. Bytes that pass the store's checksum but cannot be decoded count as damaged. */
+  /** Throws EngineError. A record that passes the checksum but can't be decoded counts as corrupt. */
   current(partition: PartitionId, recordKey: Uint8Array): CurrentRecord {
     this.#enterNew(partition);
     const held = this.#cache.get(nameOf(recordKey));
@@ -141,7 +130,7 @@ export class PendingRecords {
     return this.#decoded(recordKey, this.readDisk(partition, recordKey));
   }
 
-  /** The same as bytes, for any kind of record. Throws EngineError. */
+  /** Like `current`, but doesn't decode, so it works for any kind of record. Throws EngineError. */
   newest({ partition, recordKey }: RecordPlace): NewestRecord {
     this.#enterNew(partition);
     const held = this.#cache.get(nameOf(recordKey));
@@ -155,14 +144,14 @@ export class PendingRecords {
     return read.kind === 'absent' ? { kind: 'absent', stored: undefined } : corrupt;
   }
 
-  /** The changes of a partition that are on their way to the disk, the newest of each key. */
+  /** Yields the latest pending change of each key in a partition. */
   *changesIn(partition: PartitionId): Iterable<PendingChange> {
     this.#enterNew(partition);
     for (const pending of this.#queued)
       if (pending.place.partition === partition && pending.held.change === pending) yield pending;
   }
 
-  /** What is on the disk, in the form that a reader gets. Throws EngineError. */
+  /** Returns the decoded record that readers see, ignoring pending changes. Throws EngineError. */
   stored(partition: PartitionId, recordKey: Uint8Array): CurrentRecord {
     return this.#decoded(recordKey, this.read(partition, recordKey));
   }
@@ -178,7 +167,7 @@ export class PendingRecords {
     }
   }
 
-  /** The same, not decoded yet. Throws EngineError. */
+  /** Like `stored`, but doesn't decode. Throws EngineError. */
   read(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
     return this.#read(partition, recordKey, this.#cache.get(nameOf(recordKey)));
   }
@@ -191,7 +180,7 @@ export class PendingRecords {
     if (stored.kind === 'damaged') this.#rememberCorruption(name);
     if (stored.kind !== 'found') return stored;
     const cached = new CachedRecord(stored.record);
-    // While a change is on its way, the record that was read may be the one before it.
+    // Don't cache the record while a change is pending, because it may be about to go stale.
     if (held === undefined) this.#cache.add(name, cached);
     return cached;
   }
@@ -206,8 +195,8 @@ export class PendingRecords {
   }
 
   /**
-   * A number that changes whenever the key's record is found damaged on the disk, and possibly at other times. As long as it
-   * stays the same, the stored record has not been replaced by what the other replicas hold.
+   * Returns a number that changes whenever the key's record is found corrupt, and possibly at other times. While it stays the same,
+   * the stored record has not been restored from other replicas.
    */
   corruptionOf(recordKey: Uint8Array): number {
     if (this.#corrupt.size === 0) return this.#forgottenCorruption;
@@ -215,8 +204,8 @@ export class PendingRecords {
   }
 
   /**
-   * Reads from the disk and not from memory, which forgets the record. For callers that compare replicas or decide what may be
-   * forgotten. They must see what a disk has lost or damaged while other replicas can still repair it. Throws EngineError.
+   * Evicts the record from the cache and reads it from disk. Anti-entropy and garbage collection use this so that they notice lost
+   * or corrupt data while other replicas can still repair it. Throws EngineError.
    */
   readDisk(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
     this.#cache.delete(nameOf(recordKey));
@@ -224,9 +213,9 @@ export class PendingRecords {
   }
 
   /**
-   * Makes this the current record of the key. Resolves when it is stored. `current`: the result of `current()` or `newest()`,
-   * obtained in the same piece. `bytes` must not change. `lasting`: the bytes may be kept for long, because they are not part of
-   * something larger, such as a message. `unread`: nobody is about to read the record, so it must not drive others out of memory.
+   * Makes `bytes`, which must not change, the key's current record. Resolves when it is stored. `current` must come from
+   * `current()` or `newest()` in the same synchronous step. Set `lasting` if the bytes are not a slice of a larger buffer and can
+   * be cached without a copy. Set `unread` to keep a record that won't be read soon out of the cache.
    */
   write(
     place: RecordPlace,
@@ -241,11 +230,9 @@ export class PendingRecords {
   }
 
   /**
-   * Stores a record for a key that has none, stored or on its way. For records that arrive by the thousand and that nobody is
-   * about to read. Not synced. Resolves when the record is stored; `bytes` must not change until then.
-   *
-   * Adding each of them to the cache and removing it again would cost more than everything else here. So that happens only if
-   * somebody asks what is on its way in the partition.
+   * Stores a record, without an fsync, for a key that has no stored or pending record. `bytes` must not change until the call
+   * resolves. This is the fast path for bulk copies. Adding each record to the cache would dominate the cost, so that is deferred
+   * until a caller looks up the partition's pending changes.
    */
   writeNew(place: RecordPlace, bytes: Uint8Array): Promise<void> {
     const { partition, recordKey } = place;
@@ -265,7 +252,7 @@ export class PendingRecords {
     return stored;
   }
 
-  /** Adds the records that `writeNew` left out to the cache: those of one partition, or of all. */
+  /** Adds the records that `writeNew` deferred to the cache, for one partition or for all. */
   #enterNew(partition?: PartitionId): void {
     if (this.#new.length === 0) return;
     const entered = this.#new.filter((each) => partition === undefined || each.partition === partition);
@@ -276,14 +263,13 @@ export class PendingRecords {
   }
 
   /**
-   * Removes a record as if it had never existed, if it is on the disk, is not being written, and `mayRemove` agrees. Throws
-   * EngineError. The removal is not synced: if a crash undoes it, the record is removed again.
+   * Removes a record without leaving a tombstone, provided that it has no pending change and `mayRemove` returns true. Throws
+   * EngineError. The removal is not fsynced, and is redone if a crash undoes it.
    */
   remove(place: RecordPlace, mayRemove: (record: VersionedRecord) => boolean): RemovedRecord {
     const name = nameOf(place.recordKey);
     if (this.has(place.recordKey)) return { kind: 'kept' };
-    // Before a record is removed for good, the disk is read. If the record is damaged there, it has to be repaired before anybody
-    // may judge it.
+    // Bypass the cache. If the record is corrupt on disk, it must be repaired before it can be considered for removal.
     this.#cache.delete(name);
     const current = this.stored(place.partition, place.recordKey);
     if (current.kind === 'absent') return { kind: 'absent' };
@@ -291,12 +277,12 @@ export class PendingRecords {
     return { kind: 'removed', stored: this.#remove(place, current.bytes, false) };
   }
 
-  /** Removes what `newest()` has just returned, in the same piece. When this resolves, the removal is on stable storage. */
+  /** Durably removes the record that `newest()` returned in the same synchronous step. */
   take(place: RecordPlace, newest: NewestRecord): Promise<void> {
     return this.#remove(place, bytesOf(newest), true);
   }
 
-  /** Whether the record on the disk is damaged, and no change is on its way to replace it. Throws EngineError. */
+  /** Returns true if the record is corrupt on disk and no pending change will replace it. Throws EngineError. */
   isCorrupt({ partition, recordKey }: RecordPlace): boolean {
     if (this.has(recordKey)) return false;
     this.#cache.delete(nameOf(recordKey));
@@ -304,8 +290,8 @@ export class PendingRecords {
   }
 
   /**
-   * Removes a damaged record of which no other replica has anything, if it is still damaged on the disk and is not being written.
-   * False: it was not removed. Throws EngineError. Not synced: if a crash undoes the removal, it is done again.
+   * Removes a corrupt record that no other replica has. Returns false if it is not corrupt or is being written. Throws EngineError.
+   * The removal is not fsynced, and is redone if a crash undoes it.
    */
   removeCorrupt(place: RecordPlace): boolean {
     if (!this.isCorrupt(place)) return false;
@@ -334,9 +320,9 @@ export class PendingRecords {
 
   #ended(pending: Pending, error: unknown): void {
     const { held, bytes, lasting, unread } = pending;
-    // A newer change is on its way, so the disk may hold either of them.
+    // A newer change is pending, so the disk may hold either version.
     if (held.change !== pending) return;
-    // A failed store refuses everything from then on, so nothing can start from a record that was never stored.
+    // A failed store rejects all further operations, so no write can build on a record that was never stored.
     const isKept = error === undefined && bytes !== undefined && !unread;
     this.#cache.end(pending, isKept ? new CachedRecord(lasting ? bytes : new Uint8Array(bytes)) : undefined);
   }

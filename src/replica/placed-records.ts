@@ -1,7 +1,4 @@
-/**
- * The replica by record key alone. This node's coordinator and its peers have only the bytes of a key, so this class finds the
- * bucket and the partition. `replicaCalls` answers the peers in the encoding of the network.
- */
+/** Accesses the replica by record key, resolving the bucket and partition for the local coordinator and for peers. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
@@ -23,40 +20,40 @@ export interface PlacedRecordsDependencies {
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly hash64: Hash64;
   readonly partitions: number;
-  /** Whether reads must answer a stored record as absent, because it is a tombstone that this replica may forget at any time. */
+  /** Returns true if the record is a tombstone that may be garbage-collected at any time. Reads must report it as absent. */
   readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
   /**
-   * Whether a hint may be older than a deletion that was collected here. `receiverMark`: the newest mark of this node's store
-   * that was known when the hint was kept.
+   * Returns true if a hint may predate a tombstone that this replica has garbage-collected. `receiverMark` is this store's latest
+   * watermark that the sender knew when it created the hint.
    */
   readonly isHintOutdated: (place: PlacedKey, record: Uint8Array, receiverMark: number) => boolean;
 }
 
 export class PlacedRecords {
   readonly #deps: PlacedRecordsDependencies;
-  /** The key that was placed last. An operation asks for its key several times, with the same array. */
+  /** Caches the last result, because an operation resolves the same key array several times. */
   #last: PlacedKey | undefined;
 
   constructor(dependencies: PlacedRecordsDependencies) {
     this.#deps = dependencies;
   }
 
-  /** Throws MalformedError for bytes that are no record key or name no bucket of this cluster. */
+  /** Throws MalformedError if the record key is invalid or its bucket doesn't exist. */
   place(recordKey: Uint8Array): PlacedKey {
     const last = this.#last;
-    // The cluster map may now have another bucket with this name, or none.
+    // The bucket may have been changed or deleted since the key was cached.
     if (last?.recordKey === recordKey && this.#deps.buckets.get(last.bucket.name) === last.bucket)
       return last;
     const name = bucketNameOf(recordKey);
     if (name === '') throw new MalformedError('not a record key');
     const bucket = this.#deps.buckets.get(name);
-    if (bucket === undefined) throw new MalformedError(`no bucket ${JSON.stringify(name)}`);
+    if (bucket === undefined) throw new MalformedError(`bucket ${JSON.stringify(name)} does not exist`);
     const partition = partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#deps.partitions);
     this.#last = { recordKey, partition, bucket };
     return this.#last;
   }
 
-  /** What this replica answers for the key. Throws EngineError, or MalformedError as `place`. */
+  /** Reads a record, hiding collectable tombstones. Throws EngineError, or MalformedError like `place`. */
   read(recordKey: Uint8Array): ReadRecord {
     const place = this.place(recordKey);
     const read = this.#deps.replica.read(place);
@@ -64,12 +61,12 @@ export class PlacedRecords {
     return this.#deps.isCollectable(place, read.record) ? { kind: 'absent' } : read;
   }
 
-  /** What is on the disk, even if reads answer it as absent. Throws like `read`. */
+  /** Reads the record from disk, even if `read` would hide it. Throws like `read`. */
   readStored(recordKey: Uint8Array): ReadRecord {
     return this.#deps.replica.readDisk(this.place(recordKey));
   }
 
-  /** Whether a hint has to be refused. Throws MalformedError like `place`, and for bytes that are not a record. */
+  /** Returns true if a hint must be rejected. Throws MalformedError if the key or the record is invalid. */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean {
     return this.#deps.isHintOutdated(this.place(recordKey), record, receiverMark);
   }
@@ -83,7 +80,6 @@ export class PlacedRecords {
     return outcome;
   }
 
-  /** See `Replica.queueMerge`. */
   queueMerge(
     recordKey: Uint8Array,
     record: Uint8Array,
@@ -94,7 +90,6 @@ export class PlacedRecords {
     return this.#deps.replica.queueMerge(place, record, options);
   }
 
-  /** See `Replica.queueNew`. */
   queueNew(recordKey: Uint8Array, record: Uint8Array): ReturnType<Replica['queueNew']> {
     const place = this.place(recordKey);
     return place.bucket.conflictPolicy === 'linearizable'
@@ -105,7 +100,7 @@ export class PlacedRecords {
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
     const place = { recordKey, partition, replication: bucket.replication };
     const { outcome, stored } = this.#deps.agreed.take(place, record);
-    // As with a damaged record, the sender has to ask others: in this case the leader.
+    // As with a corrupt record, the sender must consult another node, which in this case is the leader.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }
@@ -122,7 +117,7 @@ function corruptRecord(): ReplyBody {
   return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
 }
 
-/** The answer to nearly every write. All writes share one object, because each answer is kept until the disk has answered. */
+/** The most common write response. It is shared to avoid an allocation that would live until the write completes. */
 const changedAndSynced: ReplyBody = {
   $case: 'merged',
   value: { changed: true, synced: true, record: undefined },
@@ -142,7 +137,7 @@ function responseToMerge(
   return stored === undefined ? reply : { reply, after: stored };
 }
 
-/** The handlers of the calls that read and write records. */
+/** Returns the handlers for peer requests that read and write records. */
 export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 'read' | 'merge' | 'find'> {
   return {
     read: ({ key, digestOnly }) => {
@@ -168,7 +163,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         call.origin === Origin.ORIGIN_HINT &&
         records.isHintOutdated(call.key, call.record, call.receiverMark)
       ) {
-        const message = 'deletions that may be newer than the hint have been forgotten here';
+        const message = 'the hint may be older than deletions that this replica has garbage-collected';
         return replicaError(ReplicaError_Kind.KIND_OUTDATED, message);
       }
       const { sync } = call;
@@ -179,7 +174,8 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
     },
 
     find: ({ key, requestId }) => {
-      if (requestId.length !== requestIdLength) throw new MalformedError('a request id has 16 bytes');
+      if (requestId.length !== requestIdLength)
+        throw new MalformedError('a request ID must be 16 bytes long');
       const found = records.findWrite(key, requestId);
       if (found.kind === 'damaged') return corruptRecord();
       if (found.kind === 'unseen') return { $case: 'found', value: { found: false, dot: undefined } };

@@ -20,7 +20,7 @@ function recordOf(counter: number): VersionedRecord {
   return { clock: [dot], versions: [version] };
 }
 
-/** A disk that applies and confirms writes when it is told to, in order; they can be seen from when they are applied. */
+/** A fake disk that applies and acknowledges writes in order, on demand. Writes are visible once they are applied. */
 class Disk implements Records {
   failure: EngineError | undefined = undefined;
   readonly #stored = new Map<string, Uint8Array>();
@@ -42,7 +42,7 @@ class Disk implements Records {
     return record === undefined ? { kind: 'absent' } : { kind: 'found', record: new Uint8Array(record) };
   }
 
-  /** What a look at the files would find. */
+  /** Returns the value on disk. */
   counterOf(key: string): number {
     const record = this.#stored.get(key);
     return record === undefined ? 0 : (decodeRecord(record, crc32).clock[0]?.counter ?? -1);
@@ -99,19 +99,19 @@ function counterOf(pending: PendingRecords, key: string): number {
   return read.kind === 'found' ? (read.decoded.clock[0]?.counter ?? -1) : 0;
 }
 
-test('the disk is asked once for a key that is not written to, and not at all for what was just stored', async () => {
+test('reads an unchanged key from disk once, and a freshly stored key not at all', async () => {
   const disk = new Disk();
   const pending = pendingOf(disk);
   void put(pending, 'a', 1);
   await disk.confirm();
   const before = disk.reads;
   expect([counterOf(pending, 'a'), counterOf(pending, 'a'), disk.reads - before]).toEqual([1, 1, 0]);
-  // Another life: nothing is remembered, everything is on the disk.
+  // Simulate a restart with an empty cache.
   const again = pendingOf(disk);
   expect([counterOf(again, 'a'), counterOf(again, 'a'), disk.reads - before]).toEqual([1, 1, 1]);
 });
 
-test('reads of one key never go back and agree with the disk, whatever is under way', async () => {
+test('reads are monotonic and match the disk under concurrent writes', async () => {
   const key = fc.constantFrom('a', 'b');
   const step = fc.oneof(
     {
@@ -150,7 +150,7 @@ test('reads of one key never go back and agree with the disk, whatever is under 
   );
 });
 
-test('after a failed write nothing is read from memory either, and what was not stored is not in it', async () => {
+test('after a failed write, cached reads fail too and the unstored record is not cached', async () => {
   const disk = new Disk();
   const cache = new RecordCache(2 ** 20);
   const pending = pendingOf(disk, cache);
@@ -165,7 +165,7 @@ test('after a failed write nothing is read from memory either, and what was not 
   expect([disk.reads, cache.get('a'), cache.get('b')]).toEqual([reads, undefined, expect.anything()]);
 });
 
-test('what is on the disk is read, whatever memory holds: for comparisons, and for writes while the partition is read as a whole', async () => {
+test('bypasses the cache for anti-entropy and for writes during a partition scan', async () => {
   const disk = new Disk();
   const pending = pendingOf(disk);
   void put(pending, 'a', 1);
@@ -175,7 +175,7 @@ test('what is on the disk is read, whatever memory holds: for comparisons, and f
   disk.lose('a');
   expect(counterOf(pending, 'a')).toBe(1);
   expect(pending.readDisk(p1, recordKey)).toEqual({ kind: 'absent' });
-  // Nor is what was lost there again for the write that follows.
+  // The next write doesn't see the lost record either.
   expect(pending.current(p1, recordKey)).toEqual({ kind: 'absent' });
 
   void put(pending, 'a', 2);
@@ -186,7 +186,7 @@ test('what is on the disk is read, whatever memory holds: for comparisons, and f
   expect(pending.current(p1, recordKey)).toEqual({ kind: 'damaged' });
 });
 
-test('a record is given up only while it is damaged on the disk', async () => {
+test('removes a corrupt record only while it is still corrupt on disk', async () => {
   const disk = new Disk();
   const pending = pendingOf(disk);
   void put(pending, 'a', 1);
@@ -195,14 +195,14 @@ test('a record is given up only while it is damaged on the disk', async () => {
   expect(pending.removeCorrupt(place)).toBe(false);
   disk.isCorrupt = true;
   expect(pending.removeCorrupt(place)).toBe(true);
-  // On its way already.
+  // The removal is already pending.
   expect(pending.removeCorrupt(place)).toBe(false);
   disk.isCorrupt = false;
   await disk.confirm();
   expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'absent' });
 });
 
-test('siblings are not kept as objects, which would take many times their bytes', () => {
+test('does not cache decoded siblings, which take many times their encoded size', () => {
   const one = new CachedRecord(encodeRecord(recordOf(1), crc32));
   expect(one.decoded).toBe(one.decoded);
   const dots = [1, 2].map((id) => ({ replica: replicaId(id), epoch: 1, counter: 1 }));
@@ -212,7 +212,7 @@ test('siblings are not kept as objects, which would take many times their bytes'
   expect(two.decoded).not.toBe(two.decoded);
 });
 
-test('what is removed for good is looked at on the disk: one that is damaged there is kept', async () => {
+test('checks the disk before a removal and keeps a corrupt record', async () => {
   const disk = new Disk();
   const pending = pendingOf(disk);
   void put(pending, 'a', 1);
@@ -224,7 +224,7 @@ test('what is removed for good is looked at on the disk: one that is damaged the
   expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'damaged' });
 });
 
-test('a frame that a record came in may change afterwards', async () => {
+test('a cached record is unaffected by later changes to its frame', async () => {
   const disk = new Disk();
   const pending = pendingOf(disk);
   const frame = encodeRecord(recordOf(3), crc32);
@@ -236,27 +236,24 @@ test('a frame that a record came in may change afterwards', async () => {
   expect(counterOf(pending, 'a')).toBe(3);
 });
 
-test.each([0, 64 * 1024])(
-  'a change on its way to the disk is held by a cache of %i bytes, whatever else comes',
-  async (bytesMax) => {
-    const disk = new Disk();
-    const cache = new RecordCache(bytesMax);
-    const pending = pendingOf(disk, cache);
-    void put(pending, 'a', 1);
-    for (let i = 0; i < 1_000; i++) cache.add(`key-${i}`, new CachedRecord(new Uint8Array(100)));
-    expect(pending.current(p1, Buffer.from('a'))).toMatchObject({ kind: 'found', record: recordOf(1) });
-    void put(pending, 'a', 2);
-    expect([...pending.changesIn(p1)]).toMatchObject([{ bytes: encodeRecord(recordOf(2), crc32) }]);
-    await disk.confirm();
-    expect([pending.size, counterOf(pending, 'a')]).toEqual([1, 1]);
-    await disk.confirm();
-    expect([pending.size, counterOf(pending, 'a')]).toEqual([0, 2]);
-    expect([...pending.changesIn(p1)]).toEqual([]);
-    expect(cache.bytes).toBeLessThanOrEqual(bytesMax);
-  },
-);
+test.each([0, 64 * 1024])('a cache of %i bytes never evicts a pending change', async (bytesMax) => {
+  const disk = new Disk();
+  const cache = new RecordCache(bytesMax);
+  const pending = pendingOf(disk, cache);
+  void put(pending, 'a', 1);
+  for (let i = 0; i < 1_000; i++) cache.add(`key-${i}`, new CachedRecord(new Uint8Array(100)));
+  expect(pending.current(p1, Buffer.from('a'))).toMatchObject({ kind: 'found', record: recordOf(1) });
+  void put(pending, 'a', 2);
+  expect([...pending.changesIn(p1)]).toMatchObject([{ bytes: encodeRecord(recordOf(2), crc32) }]);
+  await disk.confirm();
+  expect([pending.size, counterOf(pending, 'a')]).toEqual([1, 1]);
+  await disk.confirm();
+  expect([pending.size, counterOf(pending, 'a')]).toEqual([0, 2]);
+  expect([...pending.changesIn(p1)]).toEqual([]);
+  expect(cache.bytes).toBeLessThanOrEqual(bytesMax);
+});
 
-test('what is asked for stays, the rest is forgotten within the bound; large records are not kept', () => {
+test('keeps recently used records, stays within its limit and skips large records', () => {
   const cache = new RecordCache(64 * 1024);
   cache.add('asked for', new CachedRecord(new Uint8Array(100)));
   for (let i = 0; i < 1_000; i++) {
@@ -274,7 +271,7 @@ test('what is asked for stays, the rest is forgotten within the bound; large rec
   expect(() => new CachedRecord(Uint8Array.of(1, 2, 3)).decoded).toThrow(MalformedError);
 });
 
-test('all records of some keys are forgotten, although others move and come meanwhile', async () => {
+test('evicts all matching records while others are accessed and added concurrently', async () => {
   const record = new CachedRecord(encodeRecord(recordOf(1), crc32));
   const cache = new RecordCache(4_000 * 600);
   const gone = Array.from({ length: 2_500 }, (_, at) => `gone-${at}`);
@@ -297,7 +294,7 @@ test('all records of some keys are forgotten, although others move and come mean
   expect(gone.filter((name) => cache.get(name) !== undefined)).toEqual([]);
 });
 
-test('new records that are stored in bulk are found by all who ask what is on its way', async () => {
+test('all lookups of pending changes see bulk-written records', async () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e');
   const kinds = ['new', 'new', 'put', 'remove', 'look', 'has', 'changes', 'confirm'] as const;
   const step = fc.record({ kind: fc.constantFrom(...kinds), key });
@@ -306,7 +303,7 @@ test('new records that are stored in bulk are found by all who ask what is on it
     fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
       const disk = new Disk();
       const pending = pendingOf(disk);
-      /** By key, the newest record. 0: it was removed. */
+      /** The latest value of each key, or 0 if it was removed. */
       const newest = new Map<string, number>();
       const underWay: string[] = [];
       for (const [at, { kind, key: name }] of steps.entries()) {
@@ -351,25 +348,17 @@ test('new records that are stored in bulk are found by all who ask what is on it
 test.each([
   [3, true],
   [1_000, false],
-])(
-  'a set of %i members is kept decoded: %s, because its objects take many times its bytes',
-  (members, isKept) => {
-    const dot = { replica: replicaId(7), epoch: 1, counter: 1 };
-    const add = Array.from({ length: members }, (_, index) => Buffer.from(String(index)));
-    const update = {
-      changes: [{ path: [], type: 'set', change: { add, remove: [] } }],
-      setsExpiry: false,
-    } as const;
-    const more = { expiresAt: undefined, requestId: undefined, fingerprint: 0 };
-    const state = updateState(
-      undefined,
-      { ...update, ...more },
-      { dot, writtenAt: 1, hasSeen: () => true },
-      1,
-    );
-    const cached = new CachedRecord(encodeRecord({ clock: [dot], versions: [], state }, crc32));
-    const [first, second] = [cached.decoded, cached.decoded];
-    expect(first).toEqual(second);
-    expect(first === second).toBe(isKept);
-  },
-);
+])('caches a set of %i members in decoded form: %s', (members, isKept) => {
+  const dot = { replica: replicaId(7), epoch: 1, counter: 1 };
+  const add = Array.from({ length: members }, (_, index) => Buffer.from(String(index)));
+  const update = {
+    changes: [{ path: [], type: 'set', change: { add, remove: [] } }],
+    setsExpiry: false,
+  } as const;
+  const more = { expiresAt: undefined, requestId: undefined, fingerprint: 0 };
+  const state = updateState(undefined, { ...update, ...more }, { dot, writtenAt: 1, hasSeen: () => true }, 1);
+  const cached = new CachedRecord(encodeRecord({ clock: [dot], versions: [], state }, crc32));
+  const [first, second] = [cached.decoded, cached.decoded];
+  expect(first).toEqual(second);
+  expect(first === second).toBe(isKept);
+});

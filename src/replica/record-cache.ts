@@ -1,10 +1,9 @@
 /**
- * What memory holds for keys: their records as they are on the disk, and changes on their way to the disk. For a hot key this
- * saves reading the engine and computing a checksum. Both kinds are in one place, because each write needs both.
- * src/replica/pending-records.ts makes sure that the contents are correct.
+ * Caches stored records and pending changes in one table, because each write needs both. A hit saves an engine read and a checksum.
+ * src/replica/pending-records.ts keeps the cache consistent with the disk.
  *
- * Two generations approximate the order of use. Records that are asked for move to the young generation. When that is full, the
- * old generation is dropped and the young one takes its place. An exact order would double the cost of every read.
+ * Two generations approximate LRU, because exact LRU would double the cost of a read. Accessed records move to the young
+ * generation. When it fills up, it replaces the old generation.
  */
 
 import type { VersionedRecord } from '../core/causality/record.ts';
@@ -15,10 +14,10 @@ import { RenewedMap } from '../core/renewed-map.ts';
 import { deathOfEncoded } from '../core/repair/tombstone.ts';
 import { digestName64 } from '../env/xxhash.ts';
 
-/** A record as it is stored. A record with a single version is also kept decoded, once a reader has asked for it. */
+/** A stored record. Small records also cache their decoded form. */
 export class CachedRecord {
   readonly kind = 'found';
-  /** The stored bytes. Nobody may change them. */
+  /** The stored bytes, which must not be modified. */
   readonly record: Uint8Array;
   #decoded: VersionedRecord | undefined;
   #digest: string | undefined;
@@ -28,24 +27,22 @@ export class CachedRecord {
     this.record = record;
   }
 
-  /** What replicas compare: the name that `digestName64` gives the bytes. */
+  /** The digest that replicas compare. */
   get digest(): string {
     this.#digest ??= digestName64(this.record);
     return this.#digest;
   }
 
-  /**
-   * Whether every version of the record will expire or is a deletion, so that it may be forgotten one day. Throws MalformedError.
-   */
+  /** True if every version expires or is a deletion, so the record will eventually be collectable. Throws MalformedError. */
   get isPerishable(): boolean {
     this.#isPerishable ??= deathOfEncoded(this.record) !== undefined;
     return this.#isPerishable;
   }
 
-  /** The values are views of the stored bytes. Throws MalformedError. */
+  /** The decoded record, whose values alias the stored bytes. Throws MalformedError. */
   get decoded(): VersionedRecord {
     const decoded = this.decodedOnce();
-    // Siblings, long clocks and large sets take many times their bytes as objects, which the limit of the cache does not count.
+    // Cache only small results. Decoded siblings, clocks and sets take many times their encoded size, which the limit ignores.
     const { versions, clock, state } = decoded;
     const isSmall = versions.length <= 1 && clock.length <= clockKeptMax;
     if (isSmall && (state === undefined || sizeOf(state.fields) <= membersKeptMax)) this.#decoded = decoded;
@@ -53,45 +50,43 @@ export class CachedRecord {
   }
 
   /**
-   * The same, for a caller that is about to replace the record. The result is not kept, because a dozen objects that stay until
-   * the next write cost the garbage collector more than decoding them again. Throws MalformedError.
+   * Decodes without caching the result, for a caller that is about to replace the record. Keeping the objects until the next write
+   * costs more in GC than decoding again. Throws MalformedError.
    */
   decodedOnce(): VersionedRecord {
     return this.#decoded ?? decodeShownRecord(this.record);
   }
 }
 
-/** The longest clock of a record that is kept decoded. */
+/** The maximum vector clock length of a record that is cached in decoded form. */
 const clockKeptMax = 8;
-/** The most fields and members of a value that is kept decoded. */
+/** The maximum number of fields and members of a CRDT that is cached in decoded form. */
 const membersKeptMax = 8;
-/** About what an entry takes besides the bytes of its key and its decoded record. */
+/** The approximate overhead of an entry, on top of its key and record bytes. */
 const entryBytes = 512;
-/** Records that are checked in one turn of the event loop. */
+/** The number of keys that `forget` checks per event-loop iteration. */
 const namesPerTurn = 500;
-/** A record that is larger than this part of the cache is not kept, because it would drive out too many others. */
+/** Records larger than this share of the cache are not cached, because they would evict too many others. */
 const shareMax = 1 / 32;
 
-/** Where a record belongs: the part of a `PlacedKey` that this layer needs. */
+/** The subset of `PlacedKey` that this layer needs. */
 export interface RecordPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
 }
 
-/** A change on its way to the disk. */
+/** A change that is queued but not yet on disk. */
 export interface PendingChange {
   readonly held: HeldKey;
   readonly place: RecordPlace;
-  /** `undefined`: the record is being taken away. */
+  /** `undefined` for a removal. */
   readonly bytes: Uint8Array | undefined;
   readonly stored: Promise<void>;
 }
 
-/** What memory holds for one key: a change, or otherwise a record. */
+/** A cache entry, which holds either the key's latest pending change or its stored record. */
 export interface HeldKey {
-  /** The newest change that is on its way to the disk. */
   readonly change: PendingChange | undefined;
-  /** The record as the disk has it. */
   readonly record: CachedRecord | undefined;
 }
 
@@ -109,7 +104,7 @@ class Entry implements HeldKey {
 
 class Generation {
   readonly entries = new RenewedMap<string, Entry>();
-  /** Of the records. */
+  /** The size of the cached records. */
   bytes = 0;
   changes = 0;
 
@@ -139,30 +134,30 @@ export class RecordCache {
   #found = 0;
   #missed = 0;
 
-  /** `bytesMax`: for records; 0 keeps none. `misses`: tells whether to ignore a record that is there this time. */
+  /** A `bytesMax` of 0 disables the caching of records. `misses` returns true to force a cache miss. */
   constructor(bytesMax: number, misses: () => boolean = () => false) {
     this.#generationBytesMax = bytesMax / 2;
     this.#recordBytesMax = bytesMax * shareMax;
     this.#misses = misses;
   }
 
-  /** The approximate size of the records now. */
+  /** The approximate size of the cached records. */
   get bytes(): number {
     return this.#young.bytes + this.#old.bytes;
   }
 
-  /** Keys with a change on its way to the disk. */
+  /** The number of keys with a pending change. */
   get changes(): number {
     return this.#young.changes + this.#old.changes;
   }
 
-  /** How often a requested record was in the cache, and how often it was not. */
+  /** The numbers of cache hits and misses. */
   get counts(): { readonly found: number; readonly missed: number } {
     return { found: this.#found, missed: this.#missed };
   }
 
   get(name: string): HeldKey | undefined {
-    // Rare path, safe: the disk holds the same record.
+    // Fault injection point. Safe because the disk holds the same record.
     if (this.#misses()) this.delete(name);
     const entry = this.#entryOf(name);
     if (entry?.record === undefined) this.#missed++;
@@ -190,13 +185,13 @@ export class RecordCache {
     this.#renewWhenFull();
   }
 
-  /** Removes the record. A change stays. */
+  /** Evicts a record, but never a pending change. */
   delete(name: string): void {
     const entry = this.#young.entries.get(name) ?? this.#old.entries.get(name);
     if (entry !== undefined && entry.change === undefined) entry.generation.delete(entry);
   }
 
-  /** For `begin`. */
+  /** Returns the key's entry for use with `begin`, creating it if necessary. */
   held(name: string): HeldKey {
     const known = this.#entryOf(name);
     if (known !== undefined) return known;
@@ -205,7 +200,7 @@ export class RecordCache {
     return entry;
   }
 
-  /** Holds a change in the place of what was held for its key, until the change has ended. */
+  /** Replaces the key's entry with a pending change until `end` is called. */
   begin(change: PendingChange): void {
     const entry = change.held as Entry;
     const { generation, name, record } = entry;
@@ -215,7 +210,7 @@ export class RecordCache {
     entry.change = change;
   }
 
-  /** The newest change of a key has ended. `record`: what the disk holds now, if it is worth keeping. */
+  /** Completes a key's latest change. `record` is the newly stored record, if it should be cached. */
   end({ held }: PendingChange, record: CachedRecord | undefined): void {
     const entry = held as Entry;
     const { generation, name } = entry;
@@ -237,22 +232,19 @@ export class RecordCache {
   #renewWhenFull(): void {
     if (this.#young.bytes <= this.#generationBytesMax) return;
     const next = new Generation();
-    // This is very rare: the disk would have to take longer than the cache takes to fill.
+    // Keep pending changes. This is rare, because a disk write must outlast a whole generation.
     if (this.#old.changes > 0)
       for (const entry of this.#old.entries.values()) if (entry.change !== undefined) next.add(entry);
     this.#old = this.#young;
     this.#young = next;
   }
 
-  /**
-   * Removes all records whose keys `isGone` names. `nextTurn` regularly lets the rest of the process run. Records that are added
-   * meanwhile stay.
-   */
+  /** Evicts the records that match `isGone`, calling `nextTurn` periodically to yield. Records added concurrently may remain. */
   async forget(isGone: (recordKey: Uint8Array) => boolean, nextTurn: () => Promise<void>): Promise<void> {
     const walked = new Set<Generation>();
     let looks = 0;
     for (;;) {
-      // The older generation comes first, because records only move to the younger one.
+      // Scan the old generation first, because records only move from old to young.
       const generation = [this.#old, this.#young].find((one) => !walked.has(one));
       if (generation === undefined) return;
       walked.add(generation);

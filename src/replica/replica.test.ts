@@ -49,7 +49,7 @@ interface Store {
 
 async function openReplica(
   engine: ControlledEngine = new ControlledEngine(),
-  // None: many of these tests change what the disk holds.
+  // No cache by default, because many of these tests modify the disk directly.
   cacheBytes = 0,
 ): Promise<Store> {
   const env = systemEnv();
@@ -72,7 +72,7 @@ async function openReplica(
       records: new RecordStore(shared),
       changes: { changed: () => undefined, isWalked: () => false },
       cache: new RecordCache(cacheBytes),
-      // As the wiring does it.
+      // Matches the production wiring.
       identity: {
         replica: identity.replicaId,
         epochFloor: identity.epochs.epochFloor,
@@ -112,7 +112,7 @@ function intentOf(
 
 const addSibling: Causality = { kind: 'blind', mode: 'add-sibling' };
 
-/** Writes through a replica, and waits for its disk. */
+/** Coordinates a write and waits until it is stored. */
 async function coordinate(
   { replica }: Store,
   ...call: Parameters<Replica['coordinate']>
@@ -124,13 +124,13 @@ async function coordinate(
 }
 
 function written(outcome: CoordinatedWrite): Extract<CoordinatedWrite, { kind: 'written' }> {
-  if (outcome.kind !== 'written') throw new Error(`expected a version, and got ${outcome.kind}`);
+  if (outcome.kind !== 'written') throw new Error(`expected a version, got ${outcome.kind}`);
   return outcome;
 }
 
 function stored(store: Store, key: PlacedKey): VersionedRecord {
   const read = store.replica.read(key);
-  if (read.kind !== 'found') throw new Error(`expected a record, and got ${read.kind}`);
+  if (read.kind !== 'found') throw new Error(`expected a record, got ${read.kind}`);
   return decodeRecord(read.record, crc32);
 }
 
@@ -138,7 +138,7 @@ function valuesOf(record: VersionedRecord): readonly string[] {
   return record.versions.map(({ value }) => Buffer.from(value ?? []).toString()).sort();
 }
 
-test('writes to one key at once never share a dot, and none is lost', async () => {
+test('concurrent writes to one key get distinct dots, and none is lost', async () => {
   const store = await openReplica();
   const key = keyOf('hot');
   store.engine.hold();
@@ -152,7 +152,7 @@ test('writes to one key at once never share a dot, and none is lost', async () =
   expect(stored(store, key).versions.length).toBe(50);
 });
 
-test('merges and writes of one key in turn lose nothing', async () => {
+test('interleaved merges and writes of one key lose nothing', async () => {
   const [store, peer] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const theirs = written(await coordinate(peer, key, intentOf('theirs', addSibling), synced));
@@ -164,7 +164,7 @@ test('merges and writes of one key in turn lose nothing', async () => {
   expect(valuesOf(stored(store, key))).toEqual(['a', 'b', 'theirs']);
 });
 
-test('a replica that knows a repaired request to be replaced answers with what it holds instead', async () => {
+test('returns its own record if a repair contains a write that it knows was replaced', async () => {
   const [first, second] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const anew: Causality = { kind: 'context', context: emptyContext, exact: false };
@@ -183,13 +183,13 @@ test('a replica that knows a repaired request to be replaced answers with what i
   const held = second.replica.read(key);
   expect(valuesOf(stored(second, key))).toEqual(['v2']);
   expect(aware).toMatchObject({ withoutReplaced: held.kind === 'found' ? held.record : undefined });
-  // A write that one side has not received is no such news.
+  // This doesn't apply if one side has missed a write.
   const later = written(await coordinate(second, key, intentOf('v3'), synced));
   expect(await first.replica.merge(key, later.bytes, write)).not.toHaveProperty('withoutReplaced');
   expect(await second.replica.merge(key, read, write)).not.toHaveProperty('withoutReplaced');
 });
 
-test('a record for a key of which nothing is held is stored byte for byte', async () => {
+test('stores the first record of a key byte for byte', async () => {
   const [store, peer] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const { bytes } = written(await coordinate(peer, key, intentOf('v'), synced));
@@ -202,7 +202,7 @@ test('a record for a key of which nothing is held is stored byte for byte', asyn
   expect(read.kind === 'found' && Buffer.compare(read.record, bytes)).toBe(0);
 });
 
-test('what is there already is written again only where the disk is asked for', async () => {
+test('rewrites an unchanged record only if an fsync is requested', async () => {
   const [store, peer] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const { bytes } = written(await coordinate(peer, key, intentOf('v'), synced));
@@ -222,7 +222,7 @@ test('what is there already is written again only where the disk is asked for', 
   expect(store.engine.writes).toBe(before + 1);
 });
 
-test('bytes that are no record are refused by a rejection, not by an exception', async () => {
+test('reports an invalid record as a rejected promise instead of throwing', async () => {
   const { replica } = await openReplica();
   const merged = replica.merge(keyOf('k'), Buffer.from('no record'), write);
   await expect(merged).rejects.toThrow(/format/);
@@ -231,11 +231,11 @@ test('bytes that are no record are refused by a rejection, not by an exception',
 for (const [what, change] of [
   ['fails its checksum', (value: Uint8Array) => value.with(0, (value[0] as number) ^ 1)],
   [
-    'passes its checksum and is no record',
+    'passes its checksum but cannot be decoded',
     (_: Uint8Array, key: Uint8Array) => sealValue(crc32, key, Buffer.from('something else')),
   ],
 ] as const) {
-  test(`a stored record that ${what} is damaged, to everybody`, async () => {
+  test(`every operation treats a stored record that ${what} as corrupt`, async () => {
     const [store, peer] = await Promise.all([openReplica(), openReplica()]);
     const key = keyOf('k');
     written(await coordinate(store, key, intentOf('mine', addSibling, 7), synced));
@@ -246,7 +246,7 @@ for (const [what, change] of [
     expect(await coordinate(store, key, intentOf('v'), synced)).toEqual({ kind: 'damaged' });
     expect(store.replica.corruptionOf(key.recordKey)).not.toBe(before);
     expect(store.replica.findWrite(key, new Uint8Array(16).fill(7))).toEqual({ kind: 'damaged' });
-    // One coordinator's record is not all that was acknowledged here.
+    // One coordinator's record may not cover everything that this replica acknowledged.
     expect(await store.replica.merge(key, theirs.bytes, write)).toEqual({ kind: 'damaged' });
     expect(await store.replica.merge(key, theirs.bytes, repair)).toMatchObject({
       kind: 'merged',
@@ -256,7 +256,7 @@ for (const [what, change] of [
   });
 }
 
-test('what was forgotten with a damaged record is not counted on from', async () => {
+test('does not continue the counters of a discarded corrupt record', async () => {
   const store = await openReplica();
   const key = keyOf('k');
   const before = written(await coordinate(store, key, intentOf('v', addSibling, 7), synced));
@@ -265,13 +265,13 @@ test('what was forgotten with a damaged record is not counted on from', async ()
     await coordinate(store, key, intentOf('w', addSibling), { ...synced, forgetCorrupt: true }),
   );
   expect(after.dot.epoch).toBeGreaterThan(before.dot.epoch);
-  // The first write is gone, so its retry must not be answered as if it were there.
+  // The first write is gone, so its retry must not be treated as a replay.
   const retried = written(await coordinate(store, key, intentOf('v', addSibling, 7), synced));
   expect(retried.replayed).toBe(false);
   expect(valuesOf(retried.record)).toEqual(['v', 'w']);
 });
 
-test('what memory holds and the disk has damaged since is written again before it is acknowledged again', async () => {
+test('rewrites a cached record that was corrupted on disk before acknowledging it again', async () => {
   const [store, peer] = await Promise.all([openReplica(undefined, 2 ** 20), openReplica()]);
   const buffered = { sync: false, forgetCorrupt: false };
   const rot = (): Promise<number> => store.engine.replace(records, (value) => value.with(0, 0xff));
@@ -292,7 +292,7 @@ test('what memory holds and the disk has damaged since is written again before i
   expect(valuesOf(stored(store, sent))).toEqual(['w']);
 });
 
-test('a retry of a buffered write brings it to the disk', async () => {
+test('a synced retry of a buffered write makes it durable', async () => {
   const store = await openReplica();
   const key = keyOf('k');
   const first = written(
@@ -304,7 +304,7 @@ test('a retry of a buffered write brings it to the disk', async () => {
   expect(store.engine.syncedWrites).toBe(before + 1);
 });
 
-test('a retry of a write that was superseded since is not written again', async () => {
+test('does not reapply the retry of a superseded write', async () => {
   const store = await openReplica();
   const key = keyOf('k');
   const first = written(await coordinate(store, key, intentOf('v', addSibling, 7), synced));
@@ -318,7 +318,7 @@ test('a retry of a write that was superseded since is not written again', async 
   expect(other).toMatchObject({ kind: 'refused', why: 'request-id-reused' });
 });
 
-test('a write that is on its way to the disk is known by its request id, once it is stored', async () => {
+test('finds a pending write by its request ID and waits until it is stored', async () => {
   const store = await openReplica();
   const key = keyOf('k');
   const requestId = new Uint8Array(16).fill(7);
@@ -332,7 +332,7 @@ test('a write that is on its way to the disk is known by its request id, once it
   expect(store.replica.findWrite(key, requestId)).toEqual({ kind: 'found', dot });
 });
 
-test('a disk that fails before the write, and one that fails in it', async () => {
+test('reports disk failures before and during a write', async () => {
   const before = await openReplica();
   before.engine.failure = brokenDisk();
   expect(await coordinate(before, keyOf('k'), intentOf('v'), synced)).toMatchObject({
@@ -351,30 +351,30 @@ test('a disk that fails before the write, and one that fails in it', async () =>
   expect(() => during.replica.findWrite(keyOf('k'), new Uint8Array(16))).toThrow(/disk is broken/);
 });
 
-test('deletion drops the record: a deleted key keeps its deletion, and what a replica had missed does not bring it back', async () => {
+test('a tombstone keeps a stale replica from resurrecting a deleted value', async () => {
   const store = await openReplica();
   const key = keyOf('k');
   const old = written(await coordinate(store, key, intentOf('old'), synced));
   const gone = written(await coordinate(store, key, intentOf(undefined), synced));
   expect(stored(store, key)).toEqual(gone.record);
   expect(gone.record.versions).toMatchObject([{ dot: gone.dot, value: undefined }]);
-  // From a replica that was down when it was deleted.
+  // This record comes from a replica that missed the deletion.
   expect(await store.replica.merge(key, old.bytes, repair)).toMatchObject({ changed: false });
   expect(stored(store, key)).toEqual(gone.record);
-  // Likewise where the deletion came from another replica.
+  // The same holds if the deletion came from another replica.
   const other = await openReplica();
   await other.replica.merge(key, gone.bytes, write);
   await other.replica.merge(key, old.bytes, repair);
   expect(stored(other, key)).toEqual(gone.record);
 });
 
-test('buffered dots not marked: what an unclean end may have taken is never counted on from', async () => {
+test('does not reuse dots that an unclean shutdown may have lost', async () => {
   const key = keyOf('k');
   for (const sync of [true, false]) {
     const engine = new ControlledEngine();
     const first = await openReplica(engine);
     const { dot } = written(await coordinate(first, key, intentOf('x'), { ...synced, sync }));
-    // The same engine again, without a clean end: the process was killed, or the power failed.
+    // Reopen without a clean shutdown, as after a crash or a power failure.
     const second = await openReplica(engine);
     const next = written(await coordinate(second, key, intentOf('y'), synced));
     expect(next.dot.replica).toBe(dot.replica);
@@ -382,9 +382,9 @@ test('buffered dots not marked: what an unclean end may have taken is never coun
   }
 });
 
-test('more new keys at once than epochs are leased all get one', async () => {
+test('a burst of new keys that exceeds the lease still gets an epoch for each key', async () => {
   const store = await openReplica();
-  // While the disk holds back the next lease, this burst finds the last epochs together.
+  // Stall the next lease so that the burst exhausts the current one.
   store.engine.hold();
   const burst = store.epochsLeft() + 100;
   const all = Array.from({ length: burst }, (_, i) =>
@@ -396,14 +396,14 @@ test('more new keys at once than epochs are leased all get one', async () => {
   expect(new Set(epochs).size).toBe(burst);
 });
 
-test('a replica that is told of its own forgotten writes opens a new epoch', async () => {
+test('a replica opens a new epoch when it receives its own lost writes', async () => {
   const [store, peer] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const first = written(await coordinate(store, key, intentOf('v'), synced));
   await peer.replica.merge(key, first.bytes, write);
   await store.engine.replace(records, (value) => value.with(0, 0xff));
   const theirs = peer.replica.read(key);
-  if (theirs.kind !== 'found') throw new Error('the peer has it');
+  if (theirs.kind !== 'found') throw new Error('expected the peer to have the record');
   await store.replica.merge(key, theirs.record, repair);
   const restored = stored(store, key);
   expect(descends(restored.clock, first.record.clock)).toBe(true);
@@ -419,14 +419,14 @@ function updateOf(request: number, ...changes: readonly Change[]): UpdateIntent 
 }
 
 const member = (text: string): Buffer => Buffer.from(text);
-/** Takes almost all the room that a record has. */
+/** An update that almost fills the record's size limit. */
 const filling = updateOf(1, { path: [], type: 'assign', change: new Uint8Array(65_426) }, set(['a', 'b']));
 
 function set(add: readonly string[], remove: readonly string[] = []): Change {
   return { path: [], type: 'set', change: { add: add.map(member), remove: remove.map(member) } };
 }
 
-test('a value that fills its record can be made smaller', async () => {
+test('a value at the size limit can still shrink', async () => {
   const store = await openReplica();
   const key = keyOf('full');
   await coordinate(store, key, filling, synced);
@@ -437,7 +437,7 @@ test('a value that fills its record can be made smaller', async () => {
   expect(await coordinate(store, key, remove, hasQuorum)).toMatchObject({ kind: 'written' });
 });
 
-test('of updates that are too large together, the first is made alone', async () => {
+test('applies only the first update if a combined batch is too large', async () => {
   const store = await openReplica();
   const key = keyOf('full');
   await coordinate(store, key, filling, synced);

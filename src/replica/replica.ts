@@ -1,7 +1,6 @@
 /**
- * This node's copy of the records. It reads them, makes new versions as the coordinating replica, and merges what other replicas
- * send. core/causality decides what a write or a merge makes of a record. Here that is carried out in one piece
- * (pending-records.ts) and stored before it is acknowledged.
+ * This node's replica. It serves reads, creates versions as the coordinating replica, and merges records from peers. The logic is
+ * in core/causality. This class applies each result atomically (pending-records.ts) and stores it before it is acknowledged.
  */
 
 import { type Dot, type HybridClock, type OwnReplica, sameClock, sameDot } from '../core/causality/clocks.ts';
@@ -29,13 +28,13 @@ import {
 } from './pending-records.ts';
 import type { PendingChange, RecordCache, RecordPlace } from './record-cache.ts';
 
-/** The identity of this data store: its replica id and epochs. `IdentityStore` in production. */
+/** This store's replica ID and epochs. */
 export interface Identity extends OwnReplica {
-  /** How often `nextEpoch` can still be called. */
+  /** The number of times that `nextEpoch` can still be called. */
   readonly epochsLeft: number;
-  /** Resolves when `nextEpoch` can be called again. Other callers that waited may be quicker. */
+  /** Resolves when an epoch is available, although another waiter may take it first. */
   ensureEpochs(): Promise<void>;
-  /** Notes durably, once per run, that dots may leave the process before they are fsynced. */
+  /** Durably records, once per run, that dots may leave the process before they are fsynced. */
   markBufferedDots(): Promise<void>;
 }
 
@@ -46,24 +45,24 @@ export interface ReplicaDependencies {
   readonly identity: Identity;
   readonly clock: HybridClock;
   readonly requests: RequestMemory;
-  /** Returns the record with the shortest clock that says the same: see repair/epoch-closing.ts. */
+  /** Compacts the record's vector clock. See repair/epoch-closing.ts. */
   readonly closeEpochs: (record: VersionedRecord) => VersionedRecord;
   readonly wallMicros: () => number;
-  /** Whether keys of this cluster may hold values that merge by themselves. */
+  /** Returns true if the cluster allows CRDT values. */
   readonly hasStates: () => boolean;
-  /** Whether a bucket holds as much as its quota allows. */
+  /** Returns true if the bucket has reached its storage quota. */
   readonly isFull: (bucket: string) => boolean;
-  /** The number of the cluster map by which calls are served now. */
+  /** Returns the version of the cluster map that requests are being served under. */
   readonly serving: () => number;
 }
 
 export interface ReplicaOptions {
   readonly recordBytesMax: number;
-  /** Members and fields in total that a value which merges by itself may have. */
+  /** The maximum total number of members and fields in a CRDT. */
   readonly membersMax: number;
 }
 
-/** A key as this layer needs it: its name, where it is stored, and the rules of its bucket. */
+/** A record key with its partition and bucket. */
 export interface PlacedKey {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
@@ -74,7 +73,7 @@ export interface MergeOptions {
   readonly sync: boolean;
   readonly restoreCorrupt: boolean;
   readonly unread?: boolean;
-  /** This replica has nothing for the key. */
+  /** True if this replica is known to have no record for the key. */
   readonly isNew?: boolean;
   readonly placedBy?: number;
 }
@@ -83,29 +82,28 @@ export type MergedRecord =
   | {
       readonly kind: 'merged';
       readonly changed: boolean;
-      /** The change was fsynced before this answer. */
+      /** True if the change is fsynced before the response is sent. */
       readonly synced: boolean;
       /**
-       * What is held now. Set if the received record had a request that this replica knows to be replaced, and nothing else in it
-       * was missing here.
+       * The merged record. Set if the incoming record had nothing new but contained a write that this replica knows was replaced.
        */
       readonly withoutReplaced?: Uint8Array;
     }
-  /** The stored record failed its checksum, and the received one may know less than what was lost. Nothing was stored. */
+  /** Nothing was stored, because the local record is corrupt and the incoming one may not cover everything that was lost. */
   | { readonly kind: 'damaged' };
 
 export type KnownWrite =
-  /** `stored`: the write is on its way to the disk, and is there when this resolves. */
+  /** If the write is still pending, `stored` resolves when it is on disk. */
   | { readonly kind: 'found'; readonly dot: Dot; readonly stored?: Promise<void> | undefined }
   | { readonly kind: 'unseen' }
-  /** The record is damaged, so nobody can tell whether the write was seen. */
+  /** The record is corrupt, so it is unknown whether the write was applied. */
   | { readonly kind: 'damaged' };
 
 export class Replica {
   readonly #deps: ReplicaDependencies;
   readonly #options: ReplicaOptions;
   readonly #pending: PendingRecords;
-  /** Whether dots may leave this process before they are on stable storage. */
+  /** True once `markBufferedDots` has completed. */
   #areDotsMarked = false;
 
   constructor(dependencies: ReplicaDependencies, options: ReplicaOptions) {
@@ -114,55 +112,50 @@ export class Replica {
     this.#pending = new PendingRecords(dependencies.records, dependencies.changes, dependencies.cache);
   }
 
-  /** Records that are held and changes on their way to the disk, for classes that keep records of another kind. */
+  /** Exposed for classes that store other kinds of records. */
   get pending(): PendingRecords {
     return this.#pending;
   }
 
-  /** Whether a change of the record is on its way to the disk. */
   isPending(recordKey: Uint8Array): boolean {
     return this.#pending.has(recordKey);
   }
 
-  /** The changes of a partition that are on their way to the disk, the newest of each key. */
+  /** Returns the latest pending change of each key in a partition. */
   changesIn(partition: PartitionId): Iterable<PendingChange> {
     return this.#pending.changesIn(partition);
   }
 
-  /**
-   * Removes a record as if it had never existed, if it is on the disk, is not being written, and `mayRemove` agrees. For records
-   * that all replicas of the key may forget. Reading, asking and queueing happen in one piece. Throws EngineError.
-   */
+  /** See `PendingRecords.remove`. Safe only if all replicas of the key may forget the record. Throws EngineError. */
   remove(key: RecordPlace, mayRemove: (record: VersionedRecord) => boolean): RemovedRecord {
     return this.#pending.remove(key, mayRemove);
   }
 
-  /** See `PendingRecords.corruptionOf`. */
   corruptionOf(recordKey: Uint8Array): number {
     return this.#pending.corruptionOf(recordKey);
   }
 
-  /** See `PendingRecords.isCorrupt`. Throws EngineError. */
   isCorrupt(key: PlacedKey): boolean {
     return this.#pending.isCorrupt(key);
   }
 
-  /** Removes a damaged record of which no other replica has anything: see `PendingRecords.removeCorrupt`. Throws EngineError. */
   removeCorrupt(key: RecordPlace): boolean {
     return this.#pending.removeCorrupt(key);
   }
 
-  /** The stored record. Throws EngineError: a failed disk is not an absent key. */
+  /** Returns the stored record. A disk failure throws EngineError and never reads as an absent key. */
   read(key: PlacedKey): ReadRecord {
     return this.#pending.read(key.partition, key.recordKey);
   }
 
-  /** Reads from the disk, whatever memory holds: see `PendingRecords.readDisk`. Throws EngineError. */
   readDisk(key: PlacedKey): ReadRecord {
     return this.#pending.readDisk(key.partition, key.recordKey);
   }
 
-  /** Resolves when `coordinate` can be called, unless another call is quicker. `undefined`: now. Rejects with EngineError. */
+  /**
+   * Returns `undefined` if `coordinate` can be called now. Otherwise, await the result and call this again. Rejects with
+   * EngineError.
+   */
   prepare(): Promise<void> | undefined {
     const { identity } = this.#deps;
     if (this.#areDotsMarked) return identity.epochsLeft > 0 ? undefined : identity.ensureEpochs();
@@ -172,24 +165,23 @@ export class Replica {
   }
 
   /**
-   * Makes a new version as this key's coordinating replica and queues it for the disk, in one piece. The version may be sent to
-   * the other replicas at once. If this process dies before it is stored, the version may be lost here, but its dot is never used
-   * again.
+   * Creates a version as the key's coordinating replica and queues it for the disk in one synchronous step. The version may be sent
+   * to other replicas immediately. If the process crashes first, the version may be lost locally, but its dot is never reused.
    */
   coordinate(
     key: PlacedKey,
     intent: ClientIntent,
     options: {
       readonly sync: boolean;
-      /** Whether the peers were asked what they hold. Default: no. */
+      /** True if the peers were asked for their records. Defaults to false. */
       readonly hasAsked?: boolean;
-      /** Whether this replica has merged what a quorum holds. Default: no. */
+      /** True if this replica has merged the records of a quorum. Defaults to false. */
       readonly hasQuorum?: boolean;
-      /** An earlier attempt at the same request that another replica remembers. */
+      /** The dot of an earlier attempt at the same request, as reported by another replica. */
       readonly attempt?: Dot | undefined;
-      /** Start from nothing if the stored record is damaged. Only allowed after the peers were asked for it. */
+      /** Treats a corrupt local record as absent. Allowed only after the peers were asked for the record. */
       readonly forgetCorrupt: boolean;
-      /** The identity that makes the version. Default: this replica. */
+      /** The identity that creates the version. Defaults to this replica. */
       readonly own?: OwnReplica;
     },
   ): Queued<CoordinatedWrite> {
@@ -212,14 +204,14 @@ export class Replica {
       }
       if (why !== undefined || decision.kind === 'refused' || bytes === undefined) {
         const rejected = { kind: 'refused', why: why as RejectedWrite['why'], record: held?.record } as const;
-        // The answer contains the record, so it must not contain anything that a crash could still undo.
+        // The response includes the record, so it must wait until a crash can't undo any of it.
         return { outcome: rejected, stored: held?.stored };
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // A replayed write exists, even if reading the disk fails next.
+      // A replayed write has already been applied, even if the next disk read fails.
       begun = replayed;
-      // If the caller asks for an fsync, the record is written again, because the first attempt may have been buffered.
+      // Rewrite a replayed record if the caller wants an fsync, because the first attempt may have been buffered.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);
       const stored = isWritten ? this.#pending.write(key, current, bytes, options) : held?.stored;
       if (isWritten) {
@@ -239,10 +231,7 @@ export class Replica {
     }
   }
 
-  /**
-   * Stores the record with a shorter clock, if there is one. Not synced: what a crash undoes is found again. Rejects with
-   * EngineError.
-   */
+  /** Compacts the stored record's vector clock if possible. Not fsynced, because it can be redone. Rejects with EngineError. */
   async closeEpochs(key: PlacedKey): Promise<void> {
     const current = this.#pending.current(key.partition, key.recordKey);
     if (current.kind !== 'found') return;
@@ -252,7 +241,7 @@ export class Replica {
     await this.#pending.write(key, current, encodeRecord(record, crc32), how);
   }
 
-  /** Stores what another replica sent, like `queueMerge`, and resolves when it is stored. Rejects with every error. */
+  /** Like `queueMerge`, but resolves when the record is stored and reports all errors as rejections. */
   async merge(key: PlacedKey, received: Uint8Array, options: MergeOptions): Promise<MergedRecord> {
     const { outcome, stored } = await this.queueMerge(key, received, options);
     await stored;
@@ -260,25 +249,22 @@ export class Replica {
   }
 
   /**
-   * Queues what another replica sent for the disk: a write, a repair or a hint. This happens at once, unless it has to wait for
-   * an epoch. Throws MalformedError or EngineError.
+   * Merges a write, repair or hint from another replica and queues the result. It is synchronous unless it has to wait for an
+   * epoch. Throws MalformedError or EngineError.
    *
-   * Only a repair that restores may replace a damaged record, because its sender has asked the other replicas since the damage;
-   * the rule of epochs covers what was lost. A write comes from one coordinator, which may not know everything that this replica
-   * acknowledged. If it replaced the damaged record, this replica would vouch for less than before, and two quorums could miss
-   * each other.
+   * Only a restoring repair may replace a corrupt record, because its sender has read the other replicas since the corruption, and
+   * the epoch rule covers the lost dots. An ordinary write may lack versions that this replica acknowledged, so letting it replace
+   * the record could break quorum intersection.
    *
-   * `unread`: see `PendingRecords.write`.
-   *
-   * `placedBy`: the number of the map by which the caller placed the key, and by which this node serves now. Rejects with
-   * WrongLayoutError if the map changes before the record is queued.
+   * `placedBy` is the map version that the caller routed with, which must be the current one. Rejects with WrongLayoutError if the
+   * map changes before the record is queued. See `PendingRecords.write` for `unread`.
    */
   queueMerge(
     key: PlacedKey,
     received: Uint8Array,
     options: MergeOptions,
   ): Queued<MergedRecord> | Promise<Queued<MergedRecord>> {
-    // Copied, because the bytes are part of a frame, and records that are read stay in memory.
+    // Copy the bytes, because they belong to a network frame and the record may be cached.
     const bytes = options.unread ? received : new Uint8Array(received);
     const incoming = decodeRecord(bytes, crc32);
     if (this.#deps.identity.epochsLeft > 0) return this.#merge(key, bytes, incoming, options);
@@ -286,8 +272,8 @@ export class Replica {
   }
 
   /**
-   * Queues what another replica sent for a key of which this one has nothing, unsynced and unchanged. `undefined`: it has to be
-   * merged, because this replica may know a part of it. Throws MalformedError.
+   * Queues a peer's record unchanged and unsynced, for a key that has no local record. Returns `undefined` if the record needs a
+   * full merge, because this replica may already know some of its writes. Throws MalformedError.
    */
   queueNew(key: PlacedKey, received: Uint8Array): Promise<void> | undefined {
     const { identity, requests } = this.#deps;
@@ -295,7 +281,6 @@ export class Replica {
     return isStoredAsCopied(received, crc32, known) ? this.#pending.writeNew(key, received) : undefined;
   }
 
-  /** Merges when there are epochs again. */
   async #mergeLater(
     key: PlacedKey,
     bytes: Uint8Array,
@@ -306,11 +291,11 @@ export class Replica {
     const { placedBy } = options;
     while (identity.epochsLeft <= 0) await identity.ensureEpochs();
     if (placedBy !== undefined && placedBy !== serving())
-      throw new WrongLayoutError('the cluster map changed while the record waited for its turn');
+      throw new WrongLayoutError('the cluster map changed while the record was waiting to be merged');
     return this.#merge(key, bytes, incoming, { ...options, isNew: false });
   }
 
-  /** Reads, decides and queues in one piece. */
+  /** Reads, merges and queues in one synchronous step. */
   #merge(
     key: PlacedKey,
     bytes: Uint8Array,
@@ -322,7 +307,7 @@ export class Replica {
       return { outcome: { kind: 'damaged' }, stored: undefined };
     const held = current.kind === 'found' ? current : undefined;
     const { requests, identity } = this.#deps;
-    // Records that are copied in bulk must not drive out the requests that clients send now.
+    // Bulk copies must not evict the IDs of recent client requests.
     if (!options.isNew || !requests.isFull) requests.learn(key.recordKey, incoming, held?.record.clock);
     const merged =
       held !== undefined && Buffer.compare(held.bytes, bytes) === 0
@@ -332,16 +317,16 @@ export class Replica {
             recordKey: key.recordKey,
           });
     const changed = merged !== held?.record;
-    // With nothing to merge, the replica stores the bytes as they came.
+    // If the merge changed nothing in the incoming record, reuse its bytes.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
     const how = { sync: options.sync, lasting: isIncoming, unread: options.unread ?? false };
-    // An unchanged record is written again if the caller asks for an fsync, because the stored one may have been buffered.
+    // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
       changed || options.sync || !this.#isStored(key, held)
         ? this.#pending.write(key, current, next, how)
         : held?.stored;
-    // With equal clocks no write is new to either side.
+    // Equal clocks mean that both sides have seen the same writes.
     const hasReplaced =
       merged.versions.length < incoming.versions.length && sameClock(merged.clock, incoming.clock);
     const { sync: synced } = options;
@@ -350,17 +335,17 @@ export class Replica {
   }
 
   /**
-   * Whether the held record is on the disk or on its way there. The record on the disk may have rotted since it was read into
-   * memory, and another acknowledgement says that it is there. Throws EngineError.
+   * Returns true if the record is pending or intact on disk. A cached record may have been corrupted on disk since it was read, and
+   * acknowledging it again asserts that it is stored. Throws EngineError.
    */
   #isStored(key: PlacedKey, held: Extract<CurrentRecord, { kind: 'found' }> | undefined): boolean {
     return held?.stored !== undefined || !this.isCorrupt(key);
   }
 
-  /** The dot of the write with this request id, if the record or the short memory knows it. Throws EngineError. */
+  /** Looks up the dot of a request ID in the record and among recent requests. Throws EngineError. */
   findWrite(key: PlacedKey, requestId: Uint8Array): KnownWrite {
     const onDisk = this.#findIn(key, requestId, this.#pending.stored(key.partition, key.recordKey));
-    // Its client may have given up while the disk takes long.
+    // Check pending writes too, because the client may have timed out waiting for a slow disk.
     const stored = onDisk.kind === 'unseen' ? this.#pending.storing(key.recordKey) : undefined;
     if (stored === undefined) return onDisk;
     const found = this.#findIn(key, requestId, this.#pending.current(key.partition, key.recordKey));
@@ -405,10 +390,7 @@ export class Replica {
     return record === decision.record ? decision : { ...decision, record };
   }
 
-  /**
-   * A write that grows a record beyond its limits is refused. A write that shrinks it is always accepted. Otherwise nobody could
-   * resolve the record.
-   */
+  /** Checks the size limits. A write that shrinks a record is always accepted, or an oversized record could never be resolved. */
   #oversize(
     decision: Exclude<WriteDecision, { kind: 'refused' }>,
     bytes: Uint8Array | undefined,
@@ -431,7 +413,7 @@ export class Replica {
 
 const absent: CurrentRecord = { kind: 'absent' };
 
-/** `prepare` guarantees one epoch. A write that is decided twice, or for several updates, must not take another. */
+/** `prepare` guarantees only one epoch, so a write that is decided twice or has several updates must reuse it. */
 function withOneEpoch(identity: OwnReplica): OwnReplica {
   const { replica, epochFloor } = identity;
   let taken: number | undefined;

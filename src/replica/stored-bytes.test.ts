@@ -71,9 +71,9 @@ class World {
   }
 }
 
-test('what is there is read once, and what changes meanwhile counts, too', async () => {
+test('scans existing records once and counts concurrent changes', async () => {
   const world = new World();
-  // With "carts", a zero byte and three digits: 100 bytes.
+  // The key "carts", a zero byte and three digits bring each entry to 100 bytes.
   for (let i = 100; i < 700; i++) world.write(place('carts', String(i), 0), 91);
   world.write(place('cart', 'a', 0), 1_000);
   world.write(place('carts2', 'a', 0), 1_000);
@@ -88,7 +88,7 @@ test('what is there is read once, and what changes meanwhile counts, too', async
   };
   world.counted.start();
   await expect.poll(() => slices).toBeGreaterThanOrEqual(4);
-  // Two of four partitions: the cluster has twice as much.
+  // The node holds two of four partitions, so the estimate is doubled.
   expect(world.bytes).toBe(2 * (600 * 100 + 200));
   expect(world.counted.isFull('carts')).toBe(true);
   world.write(place('carts', 'new', 0), 0);
@@ -97,7 +97,7 @@ test('what is there is read once, and what changes meanwhile counts, too', async
   expect(world.errors).toEqual([]);
 });
 
-test('quotas and partitions come and go', async () => {
+test('follows changes to quotas and partitions', async () => {
   const world = new World();
   world.quotas = [];
   world.counted.start();

@@ -1,12 +1,10 @@
 /**
- * Counts about how many bytes buckets with a quota for bytes hold. A node counts its own copies. From its share of the partitions
- * it estimates what the cluster holds, each key once.
+ * Estimates the size of each bucket that has a storage quota. A node counts its own records and extrapolates from its share of the
+ * partitions to the whole cluster, counting each key once. It scans a bucket once in the background and then tracks changes
+ * incrementally. The estimate is too low until the scan finishes.
  *
- * It reads all records of such a bucket once in the background, and then follows their changes, so a write costs an addition.
- * Until all records are read, the bucket seems smaller than it is.
- *
- * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so
- * they would keep an empty bucket full.
+ * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so they
+ * would keep an empty bucket full.
  */
 
 import type { PartitionId } from '../core/identity.ts';
@@ -42,10 +40,7 @@ export interface BucketFill {
 
 const keysPerSlice = 256;
 const microsPerSecond = 1_000_000;
-/**
- * Records are grouped into time slots to bound the memory. A slot lasts one second, or up to this fraction of the record's TTL if
- * that is longer.
- */
+/** Expiry times are grouped into slots to bound memory. A slot lasts 1 s, or up to TTL / `slotsPerTtl` if that is longer. */
 const slotsPerTtl = 1_024;
 
 export class StoredBytes implements BackgroundService {
@@ -63,7 +58,6 @@ export class StoredBytes implements BackgroundService {
     );
   }
 
-  /** Starts reading. */
   start(): void {
     this.#isStarted = true;
     this.layoutChanged();
@@ -73,7 +67,7 @@ export class StoredBytes implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Follows a new cluster map, which may have other quotas and give this node other partitions. */
+  /** Applies a new cluster map, which may change the quotas or this node's partitions. */
   layoutChanged(): void {
     const { env, layout } = this.#deps;
     const quotas = new Map<string, number>();
@@ -93,7 +87,7 @@ export class StoredBytes implements BackgroundService {
     if (this.#isStarted && !this.#isCounting) void this.#tasks.run((signal) => this.#count(signal));
   }
 
-  /** Follows a change of a record: see `RecordChanges`. */
+  /** See `RecordChanges.changed`. */
   changed(
     { recordKey, partition }: RecordPlace,
     before: Uint8Array | 'damaged' | undefined,
@@ -101,18 +95,18 @@ export class StoredBytes implements BackgroundService {
   ): void {
     if (this.#buckets.size === 0) return;
     const bucket = this.#buckets.get(bucketNameOf(recordKey));
-    // Damaged records are not counted.
+    // Corrupt records are not counted.
     if (before instanceof Uint8Array) bucket?.add(partition, before, -sizeOf(recordKey, before));
     if (after !== undefined) bucket?.add(partition, after, sizeOf(recordKey, after));
   }
 
-  /** Whether the bucket holds as much as its quota allows. */
+  /** Returns true if the bucket has reached its storage quota. */
   isFull(name: string): boolean {
     const bucket = this.#buckets.get(name);
     return bucket !== undefined && bucket.bytesOf(this.#deps.layout.partitions) >= bucket.bytesMax;
   }
 
-  /** The buckets that have such a quota. */
+  /** Returns the usage of every bucket that has a storage quota. */
   view(): readonly BucketFill[] {
     return [...this.#buckets].map(([name, bucket]) => {
       const bytes = Math.round(bucket.bytesOf(this.#deps.layout.partitions));
@@ -142,7 +136,7 @@ export class StoredBytes implements BackgroundService {
     const { records, throttle } = this.#deps;
     let keys = 0;
     let bytes = 0;
-    // Called in one piece with the beginning of the walk, which shows the records as they are now.
+    // This must happen in the same synchronous step as taking the scan's snapshot.
     bucket.begin(partition);
     for await (const [recordKey, read] of records.bucketEntries(partition, name)) {
       if (this.#tasks.signal.aborted) break;
@@ -162,9 +156,8 @@ export class StoredBytes implements BackgroundService {
 
 class CountedBucket {
   bytesMax = 0;
-  /** Partitions that are still to be read. */
   uncounted: PartitionId[] = [];
-  /** The partitions that were read or are being read. */
+  /** The partitions whose scan has started or finished. */
   readonly #counted = new Set<PartitionId>();
   readonly #bytes = new ExpiringBytes();
   readonly #clock: Clock;
@@ -174,7 +167,7 @@ class CountedBucket {
     this.#clock = clock;
   }
 
-  /** Whether everything that was counted belongs to these partitions. */
+  /** Returns true if all counted partitions are in `partitions`. */
   isWithin(partitions: readonly PartitionId[]): boolean {
     const held = new Set(partitions);
     return [...this.#counted].every((partition) => held.has(partition));
@@ -193,7 +186,7 @@ class CountedBucket {
     if (this.#counted.has(partition)) this.#bytes.add(record, bytes, this.#clock.wallMicros());
   }
 
-  /** The estimated size in the whole cluster, each key once. */
+  /** Estimates the bucket's size across the cluster, counting each key once. */
   bytesOf(partitions: number): number {
     const total = this.#bytes.total(this.#clock.wallMicros());
     return this.#held === 0 ? 0 : Math.max(0, (total * partitions) / this.#held);
@@ -226,7 +219,6 @@ class ExpiringBytes {
     this.#total += bytes;
   }
 
-  /** The bytes of all records that have not expired. */
   total(nowMicros: number): number {
     if (nowMicros < this.#nextExpiryMicros) return this.#total;
     this.#nextExpiryMicros = Number.POSITIVE_INFINITY;

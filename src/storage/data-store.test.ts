@@ -5,9 +5,9 @@ import { systemEnv } from '../env/system-env.ts';
 import { type DataStore, openDataStore } from './data-store.ts';
 import { EngineError, type EngineOperation } from './engine.ts';
 
-/** Tells what reached stable storage, and lets a test in between the steps of closing. */
+/** Tracks which writes are durable, and lets a test intervene while the store is closing. */
 class WatchedEngine extends ControlledEngine {
-  /** Written and not fsynced: what a power failure takes. */
+  /** The writes that a power failure would lose. */
   unsynced = 0;
   readonly steps: string[] = [];
   afterStep: () => void = () => {};
@@ -27,14 +27,14 @@ class WatchedEngine extends ControlledEngine {
     const unsynced = this.unsynced;
     this.afterStep();
     await super.flush();
-    // Of what came while it flushed nothing is known.
+    // Writes that arrived during the flush may not be durable.
     this.unsynced -= unsynced;
   }
 
   override close(): Promise<void> {
     this.steps.push('close');
     this.afterStep();
-    // Not really: a test looks at what it holds.
+    // Stay open so that the test can inspect the contents.
     return Promise.resolve();
   }
 }
@@ -57,7 +57,7 @@ function open(engine: WatchedEngine): Promise<DataStore> {
   );
 }
 
-test('store.close vs late merges: what is acknowledged is stored, and on the disk before the store says that it ended clean', async () => {
+test('writes that race with close are durable before the clean shutdown is recorded', async () => {
   const steps = ['write', 'flush', 'write', 'close'];
   for (let moment = 1; moment <= steps.length; moment++) {
     const engine = new WatchedEngine();
@@ -84,12 +84,12 @@ test('store.close vs late merges: what is acknowledged is stored, and on the dis
     expect(engine.unsynced).toBe(0);
     expect(engine.steps).toEqual(steps);
     expect(store.records.read(partitionId(2), recordKey).kind).toBe('absent');
-    // Nothing has failed: nobody has to be woken for it.
+    // A normal shutdown must not be reported as a failure.
     expect(failures).toEqual([]);
   }
 });
 
-test('a store whose disk has failed does not say that it ended clean', async () => {
+test('a failed store does not record a clean shutdown', async () => {
   const engine = new WatchedEngine();
   const store = await open(engine);
   const write = store.records.write(partitionId(1), recordKey, Buffer.from('x'), buffered);
@@ -100,11 +100,11 @@ test('a store whose disk has failed does not say that it ended clean', async () 
   expect(store.failure?.code).toBe('io-error');
 });
 
-test('a store that was stopped for good is closed only after it has noted why', async () => {
+test('a retired store records the reason before it closes', async () => {
   const engine = new WatchedEngine();
   const store = await open(engine);
   engine.hold();
-  const retired = store.identity.retire(new EngineError('set-back', 'it is'));
+  const retired = store.identity.retire(new EngineError('set-back', 'rolled back'));
   engine.steps.length = 0;
   const closed = store.close();
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();

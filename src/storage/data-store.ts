@@ -1,4 +1,4 @@
-/** Everything in one data directory: opened in order, failed together, closed in order. */
+/** The stores of one data directory. They open and close in a fixed order, and they fail together. */
 
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
@@ -17,9 +17,9 @@ import { TreeStore } from './stores/tree-store.ts';
 export interface DataStoreDependencies {
   readonly env: Env;
   readonly openEngine: OpenEngine;
-  /** Called for every batch that was written, with what the disk took. */
+  /** Called after each batch is written, with its size and duration. */
   readonly onCommit: (batch: CommittedBatch) => void;
-  /** Moves an outdated data directory out of the way. Default: in the file system. */
+  /** Quarantines an outdated data directory. Defaults to `quarantineDirectory`. */
   readonly quarantine?: Quarantine;
 }
 
@@ -37,25 +37,24 @@ export interface DataStore {
   readonly tombstones: TombstoneStore;
   readonly comparisons: ExchangeStore;
   readonly promises: PromiseStore;
-  /** Where the former data directory was moved at opening, because it was outdated. The store is new and empty. */
+  /** The path to which an outdated data directory was moved at startup. If it is set, the store is new and empty. */
   readonly quarantinedAt: string | undefined;
-  /** The log ended in a half-written batch, which was dropped at opening. See `StorageEngine.tailDropped`. */
+  /** True if a torn batch at the end of the log was dropped at startup. See `StorageEngine.tailDropped`. */
   readonly tailDropped: boolean;
-  /** The first failed write, after which nothing is stored or acknowledged any more. */
+  /** The first write error. After it, no write is stored or acknowledged. */
   readonly failure: EngineError | undefined;
-  /** Bytes that wait for the disk. */
   readonly queuedBytes: number;
   onFailure(listener: (error: EngineError) => void): void;
-  /** Resolves when all that was queued before this call is written, synced or not. Rejects with EngineError. */
+  /** Resolves when all previously queued operations are written, but not necessarily fsynced. Rejects with EngineError. */
   written(): Promise<void>;
-  /** Brings all that was queued before this call to stable storage, synced or not. Rejects with EngineError. */
+  /** Makes all previously queued operations durable, including unsynced ones. Rejects with EngineError. */
   flush(): Promise<void>;
   sizeBytes(): Promise<number>;
-  /** Writes what is queued, refuses what comes later, notes that the run ended cleanly, and releases the directory. */
+  /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
   close(): Promise<void>;
 }
 
-/** Throws EngineError (locked, damaged, full) or IdentityError (another node's data), with what to do. */
+/** Throws EngineError (locked, corrupt or full) or IdentityError (another node's data). The message includes advice. */
 export async function openDataStore(
   dependencies: DataStoreDependencies,
   options: DataStoreOptions,
@@ -86,7 +85,7 @@ async function openOnce(
   try {
     return await openStores(dependencies, options, engine, env, quarantinedAt);
   } catch (error) {
-    // The first error says more than those that follow from it.
+    // Report the original error, not a follow-on error from closing.
     await engine.close().catch(() => undefined);
     throw error;
   }
@@ -99,7 +98,7 @@ async function openStores(
   env: Env,
   quarantinedAt: string | undefined,
 ): Promise<DataStore> {
-  // One queue for everything, so that all writes of one tick share an fsync.
+  // All stores share one queue, so that the writes of one tick share an fsync.
   const commit = new GroupCommit({ engine, env, observe: dependencies.onCommit });
   const shared = { engine, crc32, env, commit };
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);
@@ -131,7 +130,7 @@ async function openStores(
     flush: () => commit.flush(),
     sizeBytes: () => engine.sizeBytes(),
     async close() {
-      // The note about a clean end promises that no dot which left the process can be missing at the next start.
+      // The clean shutdown flag guarantees that every dot that left this process is on disk at the next start.
       try {
         await identity.endCleanly();
       } catch (error) {

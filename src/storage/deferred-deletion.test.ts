@@ -22,7 +22,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-/** Names in the folder that this process has open; the kernel says of one that was deleted that it was. */
+/** Lists this process's open files in the directory. The kernel appends "(deleted)" to unlinked ones. */
 function openFiles(): string[] {
   const found: string[] = [];
   for (const fd of readdirSync('/proc/self/fd')) {
@@ -30,14 +30,14 @@ function openFiles(): string[] {
       const path = readlinkSync(`/proc/self/fd/${fd}`);
       if (path.startsWith(`${folder}/`)) found.push(path.slice(folder.length + 1));
     } catch {
-      // The one that listed them.
+      // This was the descriptor of the listing itself.
     }
   }
   return found.sort();
 }
 
 test.skipIf(process.platform !== 'linux')(
-  'a file is open while it has its name, and closed soon after that',
+  'keeps a file open until shortly after it is unlinked',
   async () => {
     for (const name of ['000007.log', '000005.ldb', 'CURRENT', 'LOCK', 'MANIFEST-000004'])
       writeFileSync(join(folder, name), 'content');
@@ -47,7 +47,7 @@ test.skipIf(process.platform !== 'linux')(
 
     rmSync(join(folder, '000005.ldb'));
     writeFileSync(join(folder, '000008.ldb'), 'content');
-    // Its room is given back by whoever closes it last: nobody has yet.
+    // The space is not freed until the last handle is closed.
     expect(openFiles()).toEqual(['000005.ldb (deleted)', '000007.log']);
 
     for (const tick of ticks) tick();
@@ -61,7 +61,7 @@ test.skipIf(process.platform !== 'linux')(
 );
 
 test.skipIf(process.platform !== 'linux')(
-  'no more tables are kept open than is said, and every log',
+  'limits the number of open tables, but keeps every log open',
   async () => {
     const names = ['1.ldb', '2.ldb', '3.ldb', '4.ldb', '5.log', '6.log'];
     for (const name of names) writeFileSync(join(folder, name), '');
@@ -71,7 +71,7 @@ test.skipIf(process.platform !== 'linux')(
     expect(tables()).toHaveLength(2);
     expect(openFiles().filter((name) => name.endsWith('.log'))).toEqual(['5.log', '6.log']);
 
-    // One that is deleted makes room for another.
+    // Deleting a table frees a slot for another.
     for (const name of names.slice(0, 3)) rmSync(join(folder, name));
     rmSync(join(folder, '5.log'));
     await deletion.look();
@@ -80,22 +80,19 @@ test.skipIf(process.platform !== 'linux')(
   },
 );
 
-test.skipIf(process.platform !== 'linux')(
-  'a folder that cannot be read is not taken for an empty one',
-  async () => {
-    writeFileSync(join(folder, '1.ldb'), '');
-    const deletion = new DeferredDeletion(folder, timers);
-    await deletion.look();
-    renameSync(folder, `${folder}-away`);
-    await deletion.look();
-    renameSync(`${folder}-away`, folder);
-    expect(openFiles()).toEqual(['1.ldb']);
-    await deletion.stop();
-  },
-);
+test.skipIf(process.platform !== 'linux')('does not treat an unreadable directory as empty', async () => {
+  writeFileSync(join(folder, '1.ldb'), '');
+  const deletion = new DeferredDeletion(folder, timers);
+  await deletion.look();
+  renameSync(folder, `${folder}-away`);
+  await deletion.look();
+  renameSync(`${folder}-away`, folder);
+  expect(openFiles()).toEqual(['1.ldb']);
+  await deletion.stop();
+});
 
-// Without that, reads waited up to 260 ms whenever a compaction had replaced tables of 10 KiB values.
-test.skipIf(process.platform !== 'linux')('the LSM engine has its files kept open', async () => {
+// Otherwise, reads stall for up to 260 ms when a compaction replaces tables of 10 KiB values.
+test.skipIf(process.platform !== 'linux')('the LSM engine keeps its files open', async () => {
   const engine = await openLsmEngine({ path: folder, timers });
   await engine.write([{ kind: 'put', key: Buffer.from('a'), value: Buffer.from('b') }], { sync: true });
   const logs = (): number => openFiles().filter((name) => /^lsm\/\d+\.log$/.test(name)).length;
@@ -106,7 +103,7 @@ test.skipIf(process.platform !== 'linux')('the LSM engine has its files kept ope
   expect(openFiles()).toEqual([]);
 });
 
-test('reading the limit of open files resolves no host names', async () => {
+test('reads the open file limit without DNS lookups', async () => {
   const server = createServer().listen(0, '127.0.0.1');
   onTestFinished(() => void server.close());
   await once(server, 'listening');

@@ -1,23 +1,21 @@
 /**
- * Makes LevelDB's deletions cheap. It deletes a file while it holds the lock that every read and write needs, and a file system takes
- * tens of milliseconds to give back what some MiB occupied (more on ext4 with `discard`): all of them waited, and with the thread that
- * reads, the node. RocksDB has a thread that deletes in the background for the same reason (SstFileManager).
+ * Makes LevelDB's file deletions cheap. LevelDB deletes a file while holding the lock that every read and write needs, and freeing
+ * a few MiB takes tens of milliseconds (longer on ext4 with `discard`). Reads are synchronous, so the whole node would stall.
+ * RocksDB deletes on a background thread for the same reason (SstFileManager).
  *
- * A file that somebody has open loses only its name when it is deleted. So the files are kept open here, and closed once their names are
- * gone: that gives the room back, off the lock. After a crash the system closes them.
+ * Unlinking an open file only removes its name. This class keeps the files open and closes each one after LevelDB has unlinked it,
+ * which frees the space outside the lock. After a crash, the kernel closes the files.
  */
 
 import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Timer, Timers } from '../env/env.ts';
 
-/** A log lasts for seconds, unless hundreds of MiB a second are written. */
+/** A log file lives for seconds, unless the write rate reaches hundreds of MiB per second. */
 const lookEveryMs = 250;
-/**
- * With more files than this, the folder is checked less often, because reading the names also takes the node's thread a moment.
- */
+/** Directories with more files than this are polled less often, because listing them blocks the main thread. */
 const filesPerLook = 1_000;
-/** The part of the process's open files that may be used here. The rest is for connections, and for LevelDB itself. */
+/** The share of the open file limit that this class may use. The rest is for connections and LevelDB itself. */
 const openShareMax = 1 / 4;
 /** Used if the limit of the process is unknown or not set. */
 const openMaxUnknown = 10_000;
@@ -31,10 +29,7 @@ export class DeferredDeletion {
   /** The number of checks to skip. */
   #passes = 0;
 
-  /**
-   * For the files of one LevelDB, until `stop`. `openMax`: the most tables that are kept open. Others are deleted as slowly as
-   * before.
-   */
+  /** Polls one LevelDB directory until `stop`. At most `openMax` tables are kept open, and the rest are deleted the slow way. */
   constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
     this.#folder = folder;
     this.#openMax = openMax;
@@ -43,7 +38,7 @@ export class DeferredDeletion {
     });
   }
 
-  /** Opens new files, and closes those that were deleted. Resolves when that is done. Never rejects. */
+  /** Opens new files and closes deleted ones. Never rejects. */
   look(): Promise<void> {
     this.#look ??= this.#renew().finally(() => {
       this.#look = undefined;
@@ -52,7 +47,7 @@ export class DeferredDeletion {
   }
 
   async #renew(): Promise<void> {
-    // If the folder cannot be read now, nothing is known about its files.
+    // If the directory is unreadable, skip this poll.
     const names = await readdir(this.#folder).catch(() => undefined);
     if (names === undefined) return;
     this.#passes = Math.floor(names.length / filesPerLook);
@@ -60,23 +55,22 @@ export class DeferredDeletion {
     for (const [name, file] of this.#open) {
       if (there.has(name)) continue;
       this.#open.delete(name);
-      // One after the other, because each may take one of the few threads that writes also need.
+      // Close one file at a time, because each close may occupy one of the few threads that writes also need.
       await closed(file);
     }
     for (const name of names) {
-      // There are two or three logs at a time, and each is deleted soon.
+      // Logs are exempt from the limit, because only two or three exist at a time and they are short-lived.
       const isWanted = name.endsWith('.log') || (name.endsWith('.ldb') && this.#open.size < this.#openMax);
       if (!isWanted || this.#open.has(name)) continue;
       try {
         this.#open.set(name, await open(join(this.#folder, name)));
       } catch (error) {
-        // If no more files can be opened, deletions are as slow as before.
+        // If no more files can be opened, the remaining ones are deleted the slow way.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') return;
       }
     }
   }
 
-  /** Closes all. */
   async stop(): Promise<void> {
     this.#timer.cancel();
     await this.#look;
@@ -98,7 +92,7 @@ function openMaxOfProcess(): number {
   return Number.isNaN(limit) ? openMaxUnknown : Math.floor(limit * openShareMax);
 }
 
-/** Nothing was written through this handle, so an error says nothing about the data. */
+/** Closes a file and ignores errors, which can't affect the data because the handle is read-only. */
 function closed(file: FileHandle): Promise<void> {
   return file.close().catch(() => undefined);
 }

@@ -1,7 +1,6 @@
 /**
- * Ordered bytes on disk: what an engine must do, and no more. What makes a store of records out of them (checksums, group commit,
- * identity) is built on top, once for all engines. `test/acceptance/engine-suite.ts` defines the contract, and the LSM, the
- * B-tree and the memory engine all pass it.
+ * The minimal interface of an ordered key-value engine. Checksums, group commit and the store identity are built on top of it.
+ * `test/acceptance/engine-suite.ts` defines the contract, which the LSM, B-tree and memory engines all satisfy.
  */
 
 import type { Random, Timers } from '../env/env.ts';
@@ -13,110 +12,102 @@ export type EngineOperation =
   | { readonly kind: 'delete'; readonly key: Uint8Array };
 
 export interface KeyRange {
-  /** First key, inclusive. */
+  /** The inclusive lower bound. */
   readonly from: Uint8Array;
-  /** First key that is not part of the range. */
+  /** The exclusive upper bound. */
   readonly to: Uint8Array;
   readonly limit?: number;
-  /** In descending order. With a limit, this returns the last entries. */
+  /** Iterates in descending order. With a limit, the last entries of the range are returned. */
   readonly reverse?: boolean;
-  /** The values are not needed, and may be empty. */
+  /** Allows the engine to return empty values. */
   readonly keysOnly?: boolean;
 }
 
-/** Some entries of one of several ranges. */
+/** Consecutive entries from one range of a multi-range read. */
 export interface EntryBlock {
   /** The index of the range. */
   readonly at: number;
   readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
 }
 
-/** Tells a directory from its copies. directory-marker.ts explains how, and what cannot be told. */
+/** Distinguishes a data directory from its copies. See directory-marker.ts for the mechanism and its limits. */
 export interface DirectoryMark {
-  /** The marks that the directory had when it was opened. A copy has none that its store knows. */
+  /** The markers that existed when the directory was opened. In a copy, none of them matches the stored marker. */
   readonly found: readonly string[];
-  /** Makes a new mark durably, and returns it for the store to remember. Called once. Rejects with EngineError. */
+  /** Durably creates a new marker and returns it for the caller to store. Called once. Rejects with EngineError. */
   make(): Promise<string>;
-  /** Removes the marks that were found. Only allowed when the new one is stored. */
+  /** Removes the markers in `found`. Must not be called until the new marker is stored. */
   settle(): Promise<void>;
 }
 
 export interface StorageEngine {
   readonly kind: EngineKind;
-  /** Absent where there is no directory that could be copied. */
+  /** Absent if the engine has no directory. */
   readonly mark?: DirectoryMark;
   /**
-   * The log ended in a half-written batch, which was dropped at opening. A power failure leaves this after writes that nobody
-   * acknowledged. But rotted bits at the very end look the same, and then acknowledged writes are missing. Code that relies on
-   * the store's memory must assume the second (see identity-store: a new epoch floor).
+   * True if a torn batch at the end of the log was dropped at startup. After a power failure, that batch was never acknowledged.
+   * But corruption at the end of the log looks the same and loses acknowledged writes, so callers must assume the worse case. For
+   * example, identity-store.ts raises the epoch floor.
    */
   readonly tailDropped: boolean;
-  /** The value as this process last wrote it, or `undefined`. Synchronous. The bytes belong to the caller. Throws EngineError. */
+  /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**
-   * Applies all operations in order, or none. With `sync` it resolves when they are on stable storage (fsync), and otherwise when
-   * they survive the death of this process. Two overlapping writes may be applied in either order. The bytes must not change
-   * until it resolves. If it rejects with EngineError, nobody knows whether they were applied, and the engine accepts nothing
-   * more, not even reads.
+   * Applies the operations atomically and in order. With `sync`, resolves after the fsync, and otherwise once the write would
+   * survive a process crash. Concurrent writes may be applied in either order. The bytes must not change until the call resolves.
+   * After an EngineError the outcome is unknown, and the engine rejects all further calls, including reads.
    */
   write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void>;
   /**
-   * Removes all keys of a range in several unsynced steps. Nobody may write there meanwhile. Rejects like `write`. Absent if
-   * `write` is just as cheap.
+   * Removes a range in several unsynced steps. The range must not be written concurrently. Rejects like `write`. Absent if `write`
+   * is just as cheap.
    */
   removeRange?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
-  /**
-   * Keys and values in ascending order of bytes, unless the range says otherwise. Shows the state at the first `next()`. The
-   * bytes belong to the caller.
-   */
+  /** Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. */
   entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]>;
-  /** See `entryBlocks`. If this is absent, it reads the ranges one by one. */
+  /** See `entryBlocks`, which reads the ranges one by one if this method is absent. */
   blocks?(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]>;
   /**
-   * From now on large values are stored in files of their own, which earlier releases cannot read. Returns the minimum size of
-   * such values. Absent if all values are stored with their keys: in other engines, and in directories that an earlier release
-   * created.
+   * Starts storing large values in separate files, which earlier releases can't read, and returns the size threshold. Absent in
+   * engines without value files and in directories that an earlier release created.
    */
   keepLargeValuesApart?(): number;
-  /** Rough number of bytes on disk (or in memory). */
+  /** Returns the approximate size on disk (or in memory). */
   sizeBytes(): Promise<number>;
-  /** Resolves when everything written so far is on stable storage, synced or not. Rejects with EngineError. */
+  /** Makes all previous writes durable, including unsynced ones. Rejects with EngineError. */
   flush(): Promise<void>;
   close(): Promise<void>;
 }
 
 export interface EngineOptions {
   readonly kind: EngineKind;
-  /** The store's directory, made if it does not exist. The memory engine ignores it. */
+  /** The data directory, which is created if necessary. The memory engine ignores it. */
   readonly path: string;
   /**
-   * What is checked before the store is served. `full` (the default) reads and checks every file, at about 300 MB a second. A
-   * damaged store then refuses to start. `quick` checks only the logs, for stores so large that a start would take too long.
-   * Other damage then shows as missing or damaged records, and with the B-tree it may end the process.
+   * The startup check. `full` (the default) verifies every file at about 300 MB/s and fails to open a corrupt store. `quick`
+   * verifies only the logs, for stores that are too large for a full check. Other corruption then appears as missing or corrupt
+   * records, and may crash the process with the B-tree engine.
    */
   readonly integrityCheck?: 'full' | 'quick';
-  /**
-   * Makes engines differ, because the replicas of a key should not do their large pieces of work at the same time. Without it all
-   * engines behave alike.
-   */
+  /** Adds jitter so that the replicas of a key don't do heavy work at the same time. If omitted, there is no jitter. */
   readonly random?: Pick<Random, 'fraction'>;
-  /** For work that is better done apart from reads and writes. Without it, reads and writes wait for that work. */
+  /** Schedules background work. If omitted, that work blocks reads and writes. */
   readonly timers?: Pick<Timers, 'every'>;
 }
 
-/** Opens (or creates) the engine's files under `path`, and locks them against any other process. Throws EngineError. */
+/** Opens or creates the engine's files under `path` and locks out other processes. Throws EngineError. */
 export type OpenEngine = (options: EngineOptions) => Promise<StorageEngine>;
 
-/** The kind of problem with the disk, in a form that a person can act on. */
+/** The category of a storage error, which determines what the operator should do. */
 export type EngineErrorCode =
   | 'locked' // another process has the store open
   | 'disk-full'
   | 'io-error' // read, write or fsync failed
-  | 'damaged' // the engine's own files do not parse
+  | 'damaged' // the engine's files are corrupt
   | 'other-engine' // the directory holds the files of another kind of engine
-  | 'set-back' // it was put back to an earlier state below the file system, as the peers can prove
-  | 'left-behind' // the cluster has changed its members, and this node cannot learn the new ones
-  | 'outdated' // the peers have collected deletions that it has never heard of
+  | 'set-back' // peers have proved that the disk was rolled back to an earlier state
+  | 'left-behind' // the membership has changed, and this node can't discover the new members
+  | 'outdated' // peers have garbage-collected tombstones that this store never received
   | 'closed';
 
 export class EngineError extends Error {

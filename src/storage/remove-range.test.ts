@@ -17,18 +17,18 @@ async function filled(count: number) {
   return { engine, commit: new GroupCommit({ engine, env: systemEnv() }) };
 }
 
-test('all entries of the range go, and nothing beside it', async () => {
+test('removes all entries in the range and none outside it', async () => {
   const store = await filled(2_000);
   const writesBefore = store.engine.writes;
   await removeRange(store, { from: nameOf(1), to: nameOf(1_999) });
   const left: string[] = [];
   for await (const [key] of store.engine.entries(all)) left.push(Buffer.from(key).toString());
   expect(left).toEqual(['key-00000', 'key-01999']);
-  // Two thousand removals share a few batches, and none of them is so large that it holds up other writes.
+  // The 2,000 deletes share a few batches, each small enough not to delay other writes.
   expect(store.engine.writes - writesBefore).toBeLessThan(20);
 });
 
-test('a disk that fails on the way is told of', async () => {
+test('reports a disk failure during the removal', async () => {
   const store = await filled(2_000);
   store.engine.failure = brokenDisk();
   await expect(removeRange(store, all)).rejects.toThrow('the disk is broken');

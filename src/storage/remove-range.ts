@@ -1,20 +1,13 @@
-/**
- * Removes all entries of a range. If the engine cannot do that by itself, it gets one page after the other, in the same batches
- * as everything else.
- */
-
 import type { KeyRange, StorageEngine } from './engine.ts';
 import type { GroupCommit } from './engines/group-commit.ts';
 
-/**
- * The removals that are awaited together. Several ranges are removed at the same time, and a batch of thousands would delay
- * everybody else.
- */
+/** The number of deletes to queue at a time. Ranges are removed concurrently, and huge batches would delay other writes. */
 const pageEntries = 256;
 
 /**
- * Nobody may write there meanwhile, or have a write on its way. This is neither atomic nor synced: until the next flush, a crash
- * may bring any entry back. Rejects with EngineError.
+ * Removes a range, using paged deletes if the engine has no native support. No write to the range may be in flight or start during
+ * the call. The removal is neither atomic nor synced, so a crash before the next flush may restore any entry. Rejects with
+ * EngineError.
  */
 export async function removeRange(
   { engine, commit }: { readonly engine: StorageEngine; readonly commit: GroupCommit },
@@ -24,14 +17,14 @@ export async function removeRange(
     await commit.removeRange(range);
     return;
   }
-  /** All removals of a batch have the same promise. */
+  /** All deletes in a batch share one promise. */
   const batches = new Set<Promise<void>>();
   let removals = 0;
   for await (const [key] of engine.entries({ ...range, keysOnly: true })) {
     const removed = commit.write({ kind: 'delete', key }, { sync: false });
     if (!batches.has(removed)) {
       batches.add(removed);
-      // It may fail before anybody waits for it.
+      // Avoid an unhandled rejection if the batch fails before it is awaited.
       removed.catch(() => undefined);
     }
     if (++removals % pageEntries > 0) continue;

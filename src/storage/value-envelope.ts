@@ -1,18 +1,18 @@
 /**
- * How every value is stored: the payload, then 4 bytes of CRC-32 (big-endian) over the engine key and the payload. LevelDB does
- * not check its blocks when it reads, and LMDB has no checksums at all. Because the key is included, an intact value that a
- * damaged index returns for another key is also noticed. This layout may not change, because stored data depend on it.
+ * Every stored value is a payload followed by a 4-byte big-endian CRC-32 of the engine key and the payload. This layout must not
+ * change. LevelDB doesn't verify block checksums on reads, and LMDB has none. Including the key also detects an intact value that a
+ * corrupt index returns for the wrong key.
  */
 
-/** CRC-32 (IEEE) of `bytes`, continuing from `start`. `crc32` of node:zlib fits. */
+/** Computes the CRC-32 (IEEE) of `bytes`, continuing from `start`. Compatible with `crc32` from node:zlib. */
 export type Crc32 = (bytes: Uint8Array, start?: number) => number;
 
 const crcLength = 4;
 
-/** The value to store for `payload` under `engineKey`. */
+/** Appends the checksum to `payload`. */
 export function sealValue(crc32: Crc32, engineKey: Uint8Array, payload: Uint8Array): Uint8Array {
   const at = payload.length;
-  // From Node's pool and without zeroing, because every byte is written below.
+  // Uninitialized pooled memory is safe here, because every byte is written below.
   const { buffer, byteOffset } = Buffer.allocUnsafe(at + crcLength);
   const value = new Uint8Array(buffer, byteOffset, at + crcLength);
   const sum = crc32(payload, crc32(engineKey));
@@ -24,7 +24,7 @@ export function sealValue(crc32: Crc32, engineKey: Uint8Array, payload: Uint8Arr
   return value;
 }
 
-/** The payload of a stored value, as a view of it. `undefined`: it is not what was stored under `engineKey`. */
+/** Returns a view of the payload, or `undefined` if the checksum doesn't match. */
 export function openValue(crc32: Crc32, engineKey: Uint8Array, value: Uint8Array): Uint8Array | undefined {
   const payloadLength = value.length - crcLength;
   if (payloadLength < 0) return undefined;

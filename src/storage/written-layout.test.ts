@@ -19,7 +19,7 @@ beforeEach(() => {
   engine = openMemoryEngine();
 });
 
-/** Opens the store as a node does whose configuration names these members. */
+/** Opens the store with a configuration that lists these members. */
 function openWith(ids: readonly string[]): Promise<IdentityStore> {
   const members = ids.map((id) => ({ id: nodeId(id), zone: id, weight: 1 }));
   const now: Ownership = { members, partitions: 64, copies: new Map([['default', Math.min(3, ids.length)]]) };
@@ -35,7 +35,7 @@ function openWith(ids: readonly string[]): Promise<IdentityStore> {
   );
 }
 
-test('an empty store takes another layout, because no data would lose their owners', async () => {
+test('an empty store accepts a different layout', async () => {
   await openWith(['n1']);
   await openWith(['n1', 'n2', 'n3']);
   await openWith(['n1', 'n2', 'n3', 'n4']);

@@ -1,8 +1,7 @@
 /**
- * New buckets, and new settings of one. As long as no key gets another owner by that, it takes a single map. During a change both
- * arrangements get it. Under `both` it waits, because a new map would begin all comparisons anew.
- *
- * Another number of copies is a change of owners, and goes through the steps of one (change-steps.ts).
+ * Creates, updates and deletes buckets. An update that moves no keys takes one new map. During a membership change it applies to
+ * both arrangements, but it is rejected in the joint phase, because a new map would restart the anti-entropy exchanges. Changing
+ * the replication factor moves keys, so it goes through all three phases (change-steps.ts).
  */
 
 import { grouped } from '../coordinator/failure.ts';
@@ -14,7 +13,7 @@ import type { Arrangement, ClusterMap } from './cluster-map.ts';
 
 export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }
-  /** The bucket already has these settings. A new map would only delay a change that is under way. */
+  /** The bucket already has these settings. A new map would only delay a change in progress. */
   | { readonly kind: 'unchanged' }
   | BucketRejection;
 
@@ -24,18 +23,17 @@ interface BucketRejection {
   readonly reason: string;
 }
 
-/** What may be changed of a bucket. */
 export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy'>>;
 
-/** The most buckets that a cluster can have, including `default`. */
+/** The maximum number of buckets, including `default`. */
 const bucketsMax = 1_000;
 
 export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
   if (map.present.buckets.some(({ name }) => name === bucket.name)) {
-    return rejected('state', `there is a bucket ${bucket.name} already`);
+    return rejected('state', `bucket ${bucket.name} already exists`);
   }
   if (map.deleted?.some(({ name, isGone }) => name === bucket.name && !isGone) === true) {
-    const reason = `a bucket ${bucket.name} was deleted, and members still drop its keys: try again when "cluster status" names it no more`;
+    const reason = `bucket ${bucket.name} was deleted, and members are still removing its keys; try again when "cluster status" no longer lists it`;
     return rejected('state', reason);
   }
   const count = map.present.buckets.length;
@@ -55,10 +53,10 @@ export function changeBucket(
   { replication, ...settings }: BucketSettings,
 ): BucketChange {
   const { present, change } = map;
-  // What the cluster is to be.
+  // The arrangement that the cluster is moving to.
   const next = change === undefined || change.step === 'tidy' ? present : change.other;
   const bucket = next.buckets.find((each) => each.name === name);
-  if (bucket === undefined) return rejected('request', `there is no bucket ${name}`);
+  if (bucket === undefined) return rejected('request', `bucket ${name} does not exist`);
   const withSettings = (buckets: readonly Bucket[]): readonly Bucket[] =>
     buckets.map((each) => (each.name === name ? { ...each, ...settings } : each));
   if (
@@ -66,7 +64,7 @@ export function changeBucket(
     replication !== bucket.replication &&
     bucket.conflictPolicy === 'linearizable'
   ) {
-    const reason = `${name} is linearizable, and such a bucket keeps its ${bucket.replication} copies: create another bucket`;
+    const reason = `bucket ${name} is linearizable, so its replication factor of ${bucket.replication} cannot be changed; create another bucket instead`;
     return rejected('request', reason);
   }
   if (replication === undefined || replication === bucket.replication) {
@@ -74,7 +72,8 @@ export function changeBucket(
     return isSame ? { kind: 'unchanged' } : withBuckets(map, withSettings);
   }
   if (change !== undefined && change.step !== 'copy') {
-    const reason = 'a change is about to end: try again when "cluster status" shows none';
+    const reason =
+      'a membership change is finishing; try again when "cluster status" shows no change in progress';
     return rejected('state', reason);
   }
   const problem = copiesProblem(replication, next.members.length);
@@ -84,22 +83,22 @@ export function changeBucket(
     buckets: withSettings(next.buckets).map((each) => (each.name === name ? { ...each, replication } : each)),
   };
   if (hasSameOwners({ present, change: undefined }, { present: other, change: undefined })) {
-    return rejected('state', 'this is how it was before the change that is under way: abort that');
+    return rejected('state', 'this would undo the change in progress; abort that change instead');
   }
   const changed = { ...map, present: { ...present, buckets: withSettings(present.buckets) } };
   return { kind: 'changed', map: beginChange(changed, other, { nodes: [], stores: [] }) };
 }
 
-/** The bucket is gone at once, and its name is free when no member holds anything of it: see `deleted-buckets.ts`. */
+/** Deletes a bucket immediately. Its name stays reserved until all members have dropped its data (`deleted-buckets.ts`). */
 export function deleteBucket(
   map: ClusterMap,
   name: string,
   recentRevision: number,
   nowMicros: number,
 ): BucketChange {
-  if (name === 'default') return rejected('request', 'every cluster has the bucket default');
+  if (name === 'default') return rejected('request', 'the default bucket cannot be deleted');
   const deleted = map.present.buckets.find((bucket) => bucket.name === name);
-  if (deleted === undefined) return rejected('request', `there is no bucket ${name}`);
+  if (deleted === undefined) return rejected('request', `bucket ${name} does not exist`);
   const changed = withBuckets(map, (buckets) => buckets.filter((bucket) => bucket.name !== name));
   if (changed.kind !== 'changed') return changed;
   const others = map.deleted?.filter((bucket) => bucket.name !== name) ?? [];
@@ -110,7 +109,7 @@ export function deleteBucket(
   return { kind: 'changed', map: { ...draft, roundsFrom } };
 }
 
-/** The map under which all new revisions of linearizable keys are greater than `revision`. See `revision-floor.ts`. */
+/** Returns a map under which all new revisions of linearizable keys exceed `revision`. See `revision-floor.ts`. */
 export function advanceRevisions(map: ClusterMap, revision: number, nowMicros: number): BucketChange {
   const roundsFrom = ballotBound(revision, nowMicros);
   if (roundsFrom <= (map.roundsFrom ?? 0)) return { kind: 'unchanged' };
@@ -118,10 +117,10 @@ export function advanceRevisions(map: ClusterMap, revision: number, nowMicros: n
   return changed.kind === 'changed' ? { kind: 'changed', map: { ...changed.map, roundsFrom } } : changed;
 }
 
-/** Why a cluster with so many members cannot have a bucket with so many copies. */
+/** Returns an error message if the cluster has too few members for the replication factor. */
 export function copiesProblem(copies: number, members: number): string | undefined {
   if (copies <= members) return undefined;
-  return `a bucket with ${copies} copies needs as many members, and the cluster has ${members}: add members first`;
+  return `a replication factor of ${copies} requires at least ${copies} members, but the cluster has ${members}; add members first`;
 }
 
 function arrangementsOf({ present, change }: ClusterMap): readonly Arrangement[] {
@@ -134,7 +133,7 @@ function withBuckets(
 ): BucketChange {
   const { present, change } = map;
   if (change?.step === 'both') {
-    return rejected('state', 'owners are changing at this moment, which takes some seconds: try again then');
+    return rejected('state', 'a membership change is in its joint phase; try again in a few seconds');
   }
   const withNew = (arrangement: Arrangement): Arrangement => ({
     ...arrangement,

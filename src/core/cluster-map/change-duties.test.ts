@@ -18,7 +18,7 @@ function moving(id: number): ChangedPartition {
   return { partition: partitionId(id), present: nodes('abc'), other: nodes('abd') };
 }
 
-test('only a new replica copies a partition, and only if a present replica is left', () => {
+test('only a new replica copies a partition, and only if a current replica survives', () => {
   expect([...planCopy(d, [moving(5)], nodes('ab'), undefined).missing]).toEqual([5]);
   expect(planCopy(d, [moving(5)], nodes('abc'), undefined).incoming.size).toBe(0);
   expect(planCopy(nodeId('a'), [moving(5)], [], undefined).incoming.size).toBe(0);
@@ -45,7 +45,7 @@ test.each([
   ['copy', ownerClass({ present: 3, other: 2 }, 'copy'), 'abd'],
   ['both', stableOwnerClass(3), 'abd'],
   ['tidy', ownerClass({ present: 3, other: 2 }, 'tidy'), 'd'],
-] as const)('in step %s with class %d, nodes %s compare', (step, ofClass, expected) => {
+] as const)('in phase %s with class %d, nodes %s run anti-entropy', (step, ofClass, expected) => {
   expect(nodes('abcd').filter((node) => mustCompare(node, step, ofClass, moving(5)))).toEqual(
     nodes(expected),
   );

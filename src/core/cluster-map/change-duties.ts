@@ -1,20 +1,19 @@
-/** Decides what one member has to copy, compare and drop while the replicas of partitions change. */
+/** Decides what a member must copy, sync and drop during a membership change. */
 
 import type { NodeId, PartitionId } from '../identity.ts';
 import { copiesMax, type OwnerClass } from '../layout/owner-class.ts';
 import type { ChangedPartition, ChangeStep, ClusterMap } from './cluster-map.ts';
 import { bucketsToForget } from './deleted-buckets.ts';
 
-/** The partitions that a change brings to a member. */
+/** The partitions that a member gains in a change. */
 export interface CopyPlan {
   readonly incoming: ReadonlySet<PartitionId>;
   /** The incoming partitions that haven't been copied yet. The copy removes each one when it's complete. */
   readonly missing: Set<PartitionId>;
-  /** See `mustRaiseEpochFloor`. */
   isEpochFloorRaised: boolean;
 }
 
-/** `previous` is the plan of an earlier map of the same change. The partitions that it has copied aren't copied again. */
+/** `previous` is the plan from an earlier map of the same change. Partitions that it completed aren't copied again. */
 export function planCopy(
   self: NodeId,
   changed: readonly ChangedPartition[],
@@ -35,15 +34,15 @@ export function planCopy(
 }
 
 /**
- * Whether the member must raise its epoch floor before it copies. It may have written some of the incoming keys before it gave
- * them away. With a new floor, it doesn't have to open an epoch for each of them, which all replicas would have to store. The
- * floor rises only once per change, because every key that the member writes afterward gets a longer clock.
+ * Returns true if the member must raise its epoch floor before copying, because it may have written some of the incoming keys when
+ * it last held them. A new floor saves it from opening an epoch for each key, which all replicas would have to store. The floor
+ * rises only once per change, because it lengthens the clock of every key that the member writes afterward.
  */
 export function mustRaiseEpochFloor({ missing, isEpochFloorRaised }: CopyPlan): boolean {
   return missing.size > 0 && !isEpochFloorRaised;
 }
 
-/** Whether a member must complete an exchange with the present replicas of a partition before the change leaves `step`. */
+/** Returns true if the member must complete an exchange with the partition's current replicas before `step` can end. */
 export function mustCompare(
   self: NodeId,
   step: ChangeStep,
@@ -57,9 +56,9 @@ export function mustCompare(
 }
 
 /**
- * Whether a member must drop the records that it doesn't own under `next` before it adopts that map. A member that skips maps may
- * have missed the end of a change, because it was declared lost or its disk was restored. If it kept those records, it would
- * bring back deleted values when it owns their keys again. In the cleanup phase, it still has to transfer what it holds.
+ * Returns true if a member must drop the records that it doesn't own under `next` before adopting that map. A member that skips
+ * maps may have missed the end of a change, because it was declared lost or its disk was restored. Keeping those records could
+ * resurrect deleted values if it regains their keys. In the cleanup phase, it must transfer them first.
  */
 export function mustDropBeforeAdopting(
   next: Pick<ClusterMap, 'number' | 'change'>,
@@ -69,8 +68,8 @@ export function mustDropBeforeAdopting(
 }
 
 /**
- * Whether a starting node may store the map that it got when it joined, instead of starting with its `stored` map. If its data may
- * include deleted buckets or records that it no longer owns, it may not. It drops those while it runs, when it adopts the newer map.
+ * Returns true if a starting node may replace its `stored` map with the map that it received when joining. It may not if it could
+ * hold deleted buckets or records that it no longer owns. It then drops that data at runtime, when it adopts the newer map.
  */
 export function mayStartWithJoinedMap(
   joined: Pick<ClusterMap, 'number' | 'deleted'>,
@@ -82,7 +81,7 @@ export function mayStartWithJoinedMap(
   return joined.number > (stored?.number ?? 1) && !hasObsoleteData;
 }
 
-/** Whether the partition comes to the node or, in the cleanup phase, leaves it. */
+/** Returns true if the node is gaining the partition or, in the cleanup phase, losing it. */
 function isOnlyInOther(node: NodeId, { present, other }: ChangedPartition): boolean {
   return other.includes(node) && !present.includes(node);
 }

@@ -63,7 +63,7 @@ test('a replacement takes exactly the partitions of the node that it replaces, a
   const { before } = moves.members.find(({ node }) => node === 'n2') ?? {};
   expect(moves.copies).toBe(before);
   expect(notes).toEqual([]);
-  // The name on the ring is taken, so a new n2 gets another.
+  // The ring name is taken, so a new n2 gets a different one.
   const replaced = { ...four, present: next };
   const again = planned({ add: [member('n2')] }, replaced).next.members;
   expect(again.map(({ id, ringName }) => ringName ?? id)).toEqual(['n1', 'n2.2', 'n3', 'n4', 'n2']);
@@ -71,33 +71,37 @@ test('a replacement takes exactly the partitions of the node that it replaces, a
 
 test.each<[string, ChangeRequest, ClusterMap]>([
   [
-    '2 members cannot hold the 3 copies of bucket default: add other nodes in the same plan, or lower the copies first',
+    '2 members cannot hold the 3 copies of bucket default; add other nodes in the same plan, or lower the replication factor first',
     { remove: [n1] },
     settled,
   ],
   [
-    'n1 is a member already: start the new node under another id, or replace n1',
+    'n1 is already a member; start the new node with another ID, or replace n1',
     { add: [member('n1')] },
     settled,
   ],
-  ['n4 is no member: members are n1, n2, n3', { remove: [n4] }, settled],
-  ['n4 is no member: members are n1, n2, n3', { weights: { n4: 2 } }, settled],
-  ['the weight of n1 must be from 0.1 to 10, not 11', { weights: { n1: 11 } }, settled],
-  ['the zone of n1 must have 1 to 64 characters', { zones: { n1: '' } }, settled],
-  ['n1 stays a member, so it cannot be lost: remove or replace it, too', { lost: [n1] }, settled],
-  ['this changes nothing', { weights: { n1: 1 } }, settled],
+  ['n4 is not a member; the members are n1, n2, n3', { remove: [n4] }, settled],
+  ['n4 is not a member; the members are n1, n2, n3', { weights: { n4: 2 } }, settled],
+  ['the weight of n1 must be between 0.1 and 10, not 11', { weights: { n1: 11 } }, settled],
+  ['the zone of n1 must be 1 to 64 characters long', { zones: { n1: '' } }, settled],
+  [
+    'n1 cannot be declared lost while it remains a member; remove or replace it in the same plan',
+    { lost: [n1] },
+    settled,
+  ],
+  ['the plan would not change anything', { weights: { n1: 1 } }, settled],
   [
     'n1 and n5 have the same address, 127.0.0.1:2',
     { add: [{ ...member('n5'), host: '127.0.0.1' }] },
     settled,
   ],
-  ['n4 is being added already', { add: [member('n4')] }, copying],
-  ['this is how the cluster was before the change that is under way: abort that', { remove: [n4] }, copying],
-])('refused: %s', (reason, request, map) => {
+  ['n4 is already being added', { add: [member('n4')] }, copying],
+  ['this would undo the change in progress; abort that change instead', { remove: [n4] }, copying],
+])('rejects a plan: %s', (reason, request, map) => {
   expect(planChange(map, request, hash)).toMatchObject({ kind: 'refused', reason });
 });
 
-test('a plan during a copy starts from what that copy leads to, and later ones wait', () => {
+test('a plan builds on a change in the copy phase, and is rejected in later phases', () => {
   const { next, moves } = planned({ add: [member('n5')] }, copying);
   expect(next.members).toHaveLength(5);
   expect(moves.members.filter(({ before }) => before === 0)).toHaveLength(2);
@@ -112,36 +116,40 @@ test('a plan during a copy starts from what that copy leads to, and later ones w
   expect(planChange(both, { add: [member('n5')] }, hash)).toMatchObject({ kind: 'refused', cause: 'state' });
 });
 
-test('a member that leaves may turn out to be lost', () => {
+test('a departing member can be declared lost after the change has started', () => {
   const { next } = planned({ remove: [n1] }, four);
   const copy: ClusterMap = { ...four, change: { step: 'copy', other: next } };
   expect(planned({ lost: [n1] }, copy).next).toEqual(next);
   const known: ClusterMap = { ...four, change: { step: 'copy', other: next, without: [n1] } };
-  expect(planChange(known, { lost: [n1] }, hash)).toMatchObject({ reason: 'this changes nothing' });
+  expect(planChange(known, { lost: [n1] }, hash)).toMatchObject({
+    reason: 'the plan would not change anything',
+  });
 });
 
-test('says what an operator could miss', () => {
+test('warns about consequences that an operator could overlook', () => {
   const single: ClusterMap = {
     ...settled,
     replication: 1,
     present: { members: [member('n1')], buckets: [{ ...bucket, replication: 1 }] },
   };
   expect(planned({ add: [member('n2')] }, single).notes).toEqual([
-    'every key keeps 1 copy, however many members there are',
+    'each key will still have 1 copy, regardless of the number of members',
   ]);
   expect(planned({ remove: [n1], add: [member('n4')], lost: [n1] }).notes).toEqual([
-    'what only n1 had is lost: writes at ONE or ANY, and buffered ones',
+    'writes stored only on n1 will be lost: those at ONE or ANY, and buffered writes',
   ]);
   const two = { ...single, present: { ...single.present, members: [member('n1'), member('n2')] } };
   expect(planned({ remove: [n1], lost: [n1] }, two).notes).toContainEqual(
     expect.stringMatching(
-      /^nobody else has a copy of \d+ of \d+ partitions of buckets with 1 copy: their keys are lost$/,
+      /^no other node has a copy of \d+ of \d+ partitions in buckets with 1 copy; their keys will be lost$/,
     ),
   );
   const mixed = {
     ...settled,
     present: { ...settled.present, buckets: [bucket, { ...bucket, name: 'single', replication: 1 }] },
   };
-  expect(planned({ weights: { n1: 0.1 } }, settled).notes).toEqual(['no data move']);
-  expect(planned({ weights: { n1: 0.1 } }, mixed).notes).toEqual(['only keys of buckets with 1 copy move']);
+  expect(planned({ weights: { n1: 0.1 } }, settled).notes).toEqual(['no data will move']);
+  expect(planned({ weights: { n1: 0.1 } }, mixed).notes).toEqual([
+    'only keys in buckets with 1 copy will move',
+  ]);
 });

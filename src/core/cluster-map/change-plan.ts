@@ -1,6 +1,6 @@
 /**
- * Plans a change of members: the arrangement that follows from what an operator asks for, and what it moves. While a change is in `copy`
- * the plan starts from what that change leads to, and takes its place.
+ * Plans a membership change: computes the target arrangement for an operator's request and the data that must move. If a change is
+ * in the copy phase, the new plan builds on that change's target and replaces it.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -14,47 +14,44 @@ import { copiesLeft } from './copies-left.ts';
 export interface ChangeRequest {
   readonly add?: readonly MapMember[];
   readonly remove?: readonly NodeId[];
-  /** A member, and the node that takes over its ring name and weight, and so its partitions. */
+  /** Pairs of a member and its replacement, which inherits its ring name and weight, and therefore its partitions. */
   readonly replace?: readonly (readonly [member: NodeId, by: MapMember])[];
-  /** By member. */
   readonly weights?: Readonly<Record<string, number>>;
-  /** By member. */
   readonly zones?: Readonly<Record<string, string>>;
-  /** Leaving nodes that will not come back. */
+  /** Departing nodes that are permanently down. */
   readonly lost?: readonly NodeId[];
 }
 
 export type PlannedChange =
-  /** `reason`: what is wrong and what to do, in one sentence for people. */
+  /** `reason` is a human-readable sentence that explains the problem and the remedy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string }
   | {
       readonly kind: 'planned';
       readonly next: Arrangement;
       readonly moves: PlannedMoves;
-      /** What an operator should read before applying the plan. */
+      /** Warnings that the operator should read before applying the plan. */
       readonly notes: readonly string[];
     };
 
-/** Of the buckets with the usual number of copies. */
+/** The data movement for buckets with the default replication factor. */
 export interface PlannedMoves {
-  /** Copies of partitions that get another owner. */
+  /** The number of partition copies that move to another node. */
   readonly copies: number;
-  /** All copies of partitions. */
+  /** The total number of partition copies. */
   readonly of: number;
-  /** By member, sorted by id, with those that come or go. */
+  /** One entry per member, including joining and leaving ones, sorted by ID. */
   readonly members: readonly PlannedMove[];
 }
 
-/** Partitions of one member. */
+/** The partition counts of one member. */
 export interface PlannedMove {
   readonly node: NodeId;
   readonly before: number;
   readonly after: number;
-  /** To be copied to it. */
+  /** The number of partitions that the member must copy. */
   readonly gains: number;
 }
 
-/** Why a request cannot be carried out. */
 class Rejected extends Error {
   readonly refusal: Extract<PlannedChange, { readonly kind: 'refused' }>;
   constructor(reason: string, cause: 'request' | 'state' = 'request') {
@@ -63,7 +60,6 @@ class Rejected extends Error {
   }
 }
 
-/** What becomes of the cluster if an operator's request is carried out. */
 export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64): PlannedChange {
   try {
     return planned(map, request, hash);
@@ -77,7 +73,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Planned
   const { present, change } = map;
   if (change !== undefined && change.step !== 'copy') {
     throw new Rejected(
-      'a change is about to end: plan the next one when "cluster status" shows none',
+      'a membership change is finishing; plan the next one when "cluster status" shows no change in progress',
       'state',
     );
   }
@@ -85,20 +81,17 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Planned
   const members = membersAfter(map, base.members, request);
   const next: Arrangement = { members, buckets: base.buckets };
   checkMembers(map, next);
-  // Members may turn out to be lost after a change has begun that waits for them.
+  // Declaring a member lost counts as a change, because the change in progress may be waiting for that member.
   const isOneLost = request.lost?.some((id) => change?.without?.includes(id) !== true) ?? false;
-  if (isSame(members, base.members) && !isOneLost) throw new Rejected('this changes nothing');
+  if (isSame(members, base.members) && !isOneLost) throw new Rejected('the plan would not change anything');
   if (isSame(members, present.members) && hasSameCopies(next, present)) {
-    throw new Rejected(
-      'this is how the cluster was before the change that is under way: abort that',
-      'state',
-    );
+    throw new Rejected('this would undo the change in progress; abort that change instead', 'state');
   }
   const moves = movesBetween(map, present.members, members, hash);
   return { kind: 'planned', next, moves, notes: notesOn(map, next, { request, moves, hash }) };
 }
 
-/** The members of the next arrangement, sorted by id. */
+/** Returns the members of the next arrangement, sorted by ID. */
 function membersAfter(
   map: ClusterMap,
   before: readonly MapMember[],
@@ -108,7 +101,7 @@ function membersAfter(
   const take = (id: string): MapMember => {
     const member = members.get(id);
     if (member === undefined)
-      throw new Rejected(`${id} is no member: members are ${[...members.keys()].join(', ')}`);
+      throw new Rejected(`${id} is not a member; the members are ${[...members.keys()].join(', ')}`);
     return member;
   };
   const leaving = new Set<string>();
@@ -131,42 +124,44 @@ function membersAfter(
   }
   for (const member of add) join(withFreeRingName(member, members.values()));
   for (const [id, weight] of Object.entries(weights)) {
-    // Written this way round so that NaN is refused, too.
+    // The negated form also rejects NaN.
     if (!(weight >= weightMin && weight <= weightMax)) {
-      throw new Rejected(`the weight of ${id} must be from ${weightMin} to ${weightMax}, not ${weight}`);
+      throw new Rejected(`the weight of ${id} must be between ${weightMin} and ${weightMax}, not ${weight}`);
     }
     members.set(id, { ...take(id), weight });
   }
   for (const [id, zone] of Object.entries(zones)) {
     if (zone.length < 1 || zone.length > zoneLengthMax) {
-      throw new Rejected(`the zone of ${id} must have 1 to ${zoneLengthMax} characters`);
+      throw new Rejected(`the zone of ${id} must be 1 to ${zoneLengthMax} characters long`);
     }
     members.set(id, { ...take(id), zone });
   }
   for (const id of lost) {
     if (leaving.has(id) || (known.has(id) && !members.has(id))) continue;
     take(id);
-    throw new Rejected(`${id} stays a member, so it cannot be lost: remove or replace it, too`);
+    throw new Rejected(
+      `${id} cannot be declared lost while it remains a member; remove or replace it in the same plan`,
+    );
   }
   return [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** Why no new node may have the id of this member. */
+/** Explains why a new node can't use this ID. */
 function whyTaken({ present, change }: ClusterMap, id: NodeId): string {
   const isIn = (arrangement: Arrangement | undefined): boolean =>
     arrangement?.members.some((member) => member.id === id) ?? false;
-  if (!isIn(present)) return `${id} is being added already`;
+  if (!isIn(present)) return `${id} is already being added`;
   if (change !== undefined && !isIn(change.other))
-    return `${id} is about to leave: abort that change to keep it`;
-  return `${id} is a member already: start the new node under another id, or replace ${id}`;
+    return `${id} is being removed; abort that change to keep it`;
+  return `${id} is already a member; start the new node with another ID, or replace ${id}`;
 }
 
-/** A replacement has kept the ring name of a node that left. If a node with that id joins, it needs another. */
+/** Picks an unused ring name. The member's ID may be taken by a replacement that inherited it from a former node. */
 function withFreeRingName(member: MapMember, others: Iterable<MapMember>): MapMember {
   const taken = new Set([...others].map(ringNameOf));
   if (!taken.has(member.id)) return member;
   let count = 2;
-  // No id contains a dot.
+  // Node IDs never contain a dot, so this name can't collide with one.
   while (taken.has(`${member.id}.${count}`)) count++;
   return { ...member, ringName: `${member.id}.${count}` };
 }
@@ -177,7 +172,7 @@ function checkMembers(map: ClusterMap, { members, buckets }: Arrangement): void 
     const bucket = buckets.find(({ replication }) => replication === copies)?.name;
     const of = bucket === undefined ? '' : ` of bucket ${bucket}`;
     throw new Rejected(
-      `${members.length} ${members.length === 1 ? 'member' : 'members'} cannot hold the ${copies} copies${of}: add other nodes in the same plan, or lower the copies first`,
+      `${members.length} ${members.length === 1 ? 'member' : 'members'} cannot hold the ${copies} copies${of}; add other nodes in the same plan, or lower the replication factor first`,
     );
   }
   const { partitions, replication } = map;
@@ -254,14 +249,18 @@ function notesOn(
   const notes: string[] = [];
   const { present, partitions } = map;
   if (map.replication < 3 && members.length > map.replication)
-    notes.push(`every key keeps ${copiesText(map.replication)}, however many members there are`);
+    notes.push(
+      `each key will still have ${copiesText(map.replication)}, regardless of the number of members`,
+    );
   if (lost.length > 0) {
-    notes.push(`what only ${lost.join(' and ')} had is lost: writes at ONE or ANY, and buffered ones`);
+    notes.push(
+      `writes stored only on ${lost.join(' and ')} will be lost: those at ONE or ANY, and buffered writes`,
+    );
     const left = copiesLeft({ partitions, present }, lost, hash);
     if (left.none > 0) {
       const of = `${left.none} of ${partitions} partitions`;
       notes.push(
-        `nobody else has a copy of ${of} of buckets with ${copiesText(left.copies)}: their keys are lost`,
+        `no other node has a copy of ${of} in buckets with ${copiesText(left.copies)}; their keys will be lost`,
       );
     }
   }
@@ -269,8 +268,8 @@ function notesOn(
     const others = [...new Set(buckets.map(({ replication }) => replication))]
       .filter((replication) => replication !== map.replication)
       .filter((replication) => movesBetween(map, present.members, members, hash, replication).copies > 0);
-    if (others.length === 0) notes.push('no data move');
-    else notes.push(`only keys of buckets with ${others.map(copiesText).join(' or ')} move`);
+    if (others.length === 0) notes.push('no data will move');
+    else notes.push(`only keys in buckets with ${others.map(copiesText).join(' or ')} will move`);
   }
   return notes;
 }

@@ -32,7 +32,7 @@ const settled: ClusterMap = {
 };
 const none = { nodes: [], stores: [] };
 const decided = (map: Omit<ClusterMap, 'deciders'>): ClusterMap => ({ ...map, deciders: [] });
-/** n1 leaves, and n3 comes. */
+/** n1 leaves and n3 joins. */
 const copy = decided(beginChange(settled, arrangement('n2 n3'), none));
 
 function reportsOf(map: ClusterMap, changes: Record<string, Partial<MemberReport> | undefined> = {}) {
@@ -60,7 +60,7 @@ function after(map: ClusterMap, changes = {}, awayMs = 0): ClusterMap | readonly
 const both = after(copy) as ClusterMap;
 const cleanUp = after(both) as ClusterMap;
 
-test('a change goes through copy, both and tidy, and the store of a node that left may not come back', () => {
+test('a change goes through the copy, joint and cleanup phases, and bans the store of a departed node', () => {
   expect([copy, both, cleanUp].map(({ number, change }) => [number, change?.step])).toEqual([
     [2, 'copy'],
     [3, 'both'],
@@ -71,7 +71,7 @@ test('a change goes through copy, both and tidy, and the store of a node that le
   expect(after(cleanUp)).toMatchObject({ number: 5, present: cleanUp.present, change: undefined, lost: [1] });
 });
 
-test('the map after a change notes how far the stores of those that stay have settled, and keeps what was noted before', () => {
+test('the final map records the settled epochs of the remaining stores and keeps earlier entries', () => {
   const said = { n1: { settledEpoch: 4 }, n2: { settledEpoch: 5 }, n3: { settledEpoch: 6 } };
   const noted = [
     { store: 2, newest: 5 },
@@ -85,33 +85,33 @@ test('the map after a change notes how far the stores of those that stay have se
   expect((after(both, said) as ClusterMap).settled).toBeUndefined();
 });
 
-test('each step waits for all who have a part in it', () => {
+test('each phase waits for every member that has work in it', () => {
   const busy = { done: false, waitsFor: 'copies partition 7' };
   expect(after(copy, { n3: busy })).toEqual(['n3: copies partition 7']);
-  // An owner that leaves has nothing to do yet.
+  // A departing replica has no work in the copy phase.
   expect(after(copy, { n1: busy })).toEqual(both);
   expect(after(copy, { n1: undefined, n2: { number: 1 } })).toEqual([
-    'n1 cannot be reached',
-    'n2 is yet to take map 2',
+    'n1 is unreachable',
+    'n2 has not adopted map 2 yet',
   ]);
   expect(after(both, { n1: busy })).toEqual(['n1: copies partition 7']);
   expect(after(cleanUp, { n1: busy })).toEqual(['n1: copies partition 7']);
 });
 
-test('a member that is away for ten seconds takes the change back to copy', () => {
-  expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 cannot be reached']);
+test('the joint phase falls back to the copy phase if a member is unreachable for ten seconds', () => {
+  expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 is unreachable']);
   expect(after(both, { n1: undefined }, 10_000)).toMatchObject({ number: 4, change: { step: 'copy' } });
-  expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 cannot be reached']);
+  expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 is unreachable']);
 });
 
-test('nobody waits for a lost member', () => {
+test('no phase waits for a lost member', () => {
   const lost = decided(beginChange(settled, arrangement('n2 n3'), { nodes: [nodeId('n1')], stores: [1] }));
   let map: ClusterMap | readonly string[] = lost;
   for (let step = 0; step < 3; step++) map = after(map as ClusterMap, { n1: undefined });
   expect(map).toMatchObject({ number: 5, change: undefined, lost: [1] });
 });
 
-test('an abort leads back to the present owners, and the others drop what they have copied', () => {
+test('an abort keeps the current replicas and makes the new ones drop their copies', () => {
   for (const map of [copy, both]) {
     const back = decided(abortChange(map, none));
     expect(back).toMatchObject({
@@ -122,7 +122,7 @@ test('an abort leads back to the present owners, and the others drop what they h
   }
 });
 
-test('buckets are added to both arrangements, but not while both decide', () => {
+test('adds a bucket to both arrangements, except in the joint phase', () => {
   const sessions = { ...bucket, name: 'sessions' };
   expect(addBucket(copy, sessions)).toMatchObject({
     kind: 'changed',
@@ -133,19 +133,19 @@ test('buckets are added to both arrangements, but not while both decide', () => 
     },
   });
   expect(addBucket(both, sessions)).toMatchObject({ cause: 'state' });
-  expect(addBucket(settled, bucket)).toMatchObject({ reason: 'there is a bucket default already' });
+  expect(addBucket(settled, bucket)).toMatchObject({ reason: 'bucket default already exists' });
   expect(addBucket(settled, { ...sessions, replication: 3 })).toMatchObject({
-    reason: 'a bucket with 3 copies needs as many members, and the cluster has 2: add members first',
+    reason: 'a replication factor of 3 requires at least 3 members, but the cluster has 2; add members first',
   });
 });
 
-test('settings of a bucket hold at once, and another number of copies goes through the steps of a change', () => {
+test('bucket settings apply immediately, but a new replication factor goes through all phases', () => {
   const changed = changeBucket(settled, 'default', { ttlMs: 5 });
   expect(changed).toMatchObject({ map: { present: { buckets: [{ ttlMs: 5 }] }, change: undefined } });
-  expect(changeBucket(settled, 'carts', {})).toMatchObject({ reason: 'there is no bucket carts' });
+  expect(changeBucket(settled, 'carts', {})).toMatchObject({ reason: 'bucket carts does not exist' });
   expect(changeBucket(settled, 'default', { replication: 3 })).toMatchObject({
     cause: 'state',
-    reason: 'a bucket with 3 copies needs as many members, and the cluster has 2: add members first',
+    reason: 'a replication factor of 3 requires at least 3 members, but the cluster has 2; add members first',
   });
 
   const begun = mapOf(changeBucket(settled, 'default', { ttlMs: 5, replication: 1 }));
@@ -155,7 +155,7 @@ test('settings of a bucket hold at once, and another number of copies goes throu
     [{ ...bucket, ttlMs: 5, replication: 1 }],
   ]);
   expect(changeBucket(begun, 'default', { ttlMs: 5, replication: 1 })).toEqual({ kind: 'unchanged' });
-  // Other settings leave the change as it is.
+  // Other settings don't affect the change in progress.
   const later = mapOf(changeBucket(begun, 'default', { ttlMs: 6 }));
   expect([later.present, later.change?.other].map((each) => each?.buckets[0]?.replication)).toEqual([2, 1]);
   expect(changeBucket(begun, 'default', { replication: 2 })).toMatchObject({
@@ -164,7 +164,7 @@ test('settings of a bucket hold at once, and another number of copies goes throu
   const switched = after(begun) as ClusterMap;
   expect(changeBucket(switched, 'default', { replication: 2 })).toMatchObject({ cause: 'state' });
   const done = after(after(switched) as ClusterMap) as ClusterMap;
-  // The usual number of copies is that of the bucket "default".
+  // The default replication factor follows the "default" bucket.
   expect([done.present.buckets[0]?.replication, done.replication, done.change]).toEqual([1, 1, undefined]);
   expect(after(decided(abortChange(switched, none)))).toMatchObject({
     replication: 2,

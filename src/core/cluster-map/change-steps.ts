@@ -1,13 +1,10 @@
 /**
- * The maps of a change, one after another, and when the next one is due:
+ * The sequence of maps in a membership change:
+ *   no change -> `copy` -> `both` (joint) -> `tidy` (cleanup) -> no change
  *
- *   settled -> copy -> both -> tidy -> settled
- *
- * While a member is away, `both` goes back to `copy`, because every request needs both sets of owners. An abort is a `tidy` towards the
- * present owners, also from `copy`: members have copied records that they will not own, and have to drop them before the cluster may
- * forget a deletion of them.
- *
- * These functions name no deciders: `chooseVoters` does, for each map.
+ * The joint phase falls back to the copy phase if a member is down, because it needs both replica sets for every request. An abort
+ * is a cleanup phase that keeps the current replicas. Even an abort from the copy phase needs one, because members must drop the
+ * records that they copied before tombstones for those keys can be garbage-collected.
  */
 
 import { assert } from '../assert.ts';
@@ -15,30 +12,30 @@ import type { NodeId } from '../identity.ts';
 import { type Arrangement, type ClusterMap, type LayoutChange, membersOf } from './cluster-map.ts';
 import { settledAfter } from './settled-stores.ts';
 
-/** A map before its deciders are chosen. */
+/** A map whose voters have not yet been chosen by `chooseVoters`. */
 export type MapDraft = Omit<ClusterMap, 'deciders'>;
 
-/** What a member says of its part in a change. */
+/** A member's progress in a change. */
 export interface MemberReport {
-  /** The number of the map that it serves by. */
+  /** The version of the member's current map. */
   readonly number: number;
-  /** The replica id of its data store. */
+  /** The replica ID of the member's store. */
   readonly store: number;
   readonly done: boolean;
-  /** A sentence for people. Empty when it is done. */
+  /** A human-readable description of the remaining work. Empty when the member is done. */
   readonly waitsFor: string;
-  /** Said when it has done its part under `tidy`, as in `SettledStore`. 0: not known. */
+  /** Reported once the member has finished the cleanup phase, and 0 if unknown. See `SettledStore`. */
   readonly settledEpoch: number;
-  /** The member holds nothing of buckets that were deleted by maps up to this number. */
+  /** The member has dropped all buckets that were deleted by maps up to this version. */
   readonly droppedUpTo: number;
-  /** Its store may take the place of a lost one: see `voting-stores.ts`. */
+  /** True if the member's store is in sync and may replace a lost one. See `voting-stores.ts`. */
   readonly isLevel?: boolean | undefined;
 }
 
-/** How long a member may be unreachable under `both`. */
+/** How long a member may be unreachable in the joint phase before the change returns to the copy phase. */
 const awayMsMax = 10_000;
 
-/** Begins a change, or replaces one that is in `copy`. What was copied stays. */
+/** Starts a change, or replaces one that is in the copy phase. Data that was already copied is kept. */
 export function beginChange(
   map: ClusterMap,
   next: Arrangement,
@@ -47,19 +44,19 @@ export function beginChange(
   const { step, without = [] } = map.change ?? {};
   assert(
     step === undefined || step === 'copy',
-    'a change begins in a settled cluster, or replaces one in copy',
+    'a change can only start when none is in progress, or replace one in the copy phase',
   );
   const change = { step: 'copy', other: next, ...withoutThese([...without, ...lost.nodes]) } as const;
   return followedBy(map, { present: map.present, change, lost: lostWith(map, lost.stores) });
 }
 
-/** Takes back the change that is under way. Under `tidy` it is too late for that, and only `lost` is noted. */
+/** Aborts the change in progress. In the cleanup phase it is too late to abort, so only `lost` is recorded. */
 export function abortChange(
   map: ClusterMap,
   lost: { readonly nodes: readonly NodeId[]; readonly stores: readonly number[] },
 ): MapDraft {
   const { present, change } = map;
-  assert(change !== undefined, 'a change is under way');
+  assert(change !== undefined, 'a change must be in progress');
   const unneeded = withoutThese([...(change.without ?? []), ...lost.nodes]);
   return followedBy(map, {
     present,
@@ -73,25 +70,25 @@ export type NextStep =
   | { readonly kind: 'due'; readonly map: MapDraft };
 
 export interface ChangeReports {
-  /** By member. One that did not answer is missing. */
+  /** Has no entry for members that didn't respond. */
   readonly reports: ReadonlyMap<NodeId, MemberReport>;
-  /** For how long a member has not answered, in milliseconds. */
+  /** Returns how long a member has been unresponsive. */
   readonly awayMs: (node: NodeId) => number;
 }
 
-/** The map that follows in a change. All reports must have been requested under this same map. */
+/** Returns the next map of a change, or the reasons to wait. All reports must have been requested under `map`. */
 export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports): NextStep {
   const { present, change } = map;
-  assert(change !== undefined, 'a change is under way');
+  assert(change !== undefined, 'a change must be in progress');
   const { step, other } = change;
   const needed = neededMembers(map, reports);
   const waits: string[] = [];
-  // Under `copy`, only nodes that copy have something to do. The others have to be up, because `both` needs all.
+  // In the copy phase, only target members have work to do. The rest must still be up, because the joint phase needs them all.
   const busy = new Set(step === 'copy' ? other.members.map(({ id }) => id) : needed);
   for (const node of needed) {
     const report = reports.get(node);
-    if (report === undefined) waits.push(`${node} cannot be reached`);
-    else if (report.number < map.number) waits.push(`${node} is yet to take map ${map.number}`);
+    if (report === undefined) waits.push(`${node} is unreachable`);
+    else if (report.number < map.number) waits.push(`${node} has not adopted map ${map.number} yet`);
     else if (!report.done && busy.has(node)) waits.push(`${node}: ${report.waitsFor || 'has not finished'}`);
   }
   if (step === 'both' && needed.some((node) => !reports.has(node) && awayMs(node) >= awayMsMax)) {
@@ -109,7 +106,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
     case 'tidy': {
       const staying = new Set(present.members.map(({ id }) => id));
       const leaving = other.members.filter(({ id }) => !staying.has(id));
-      // What these stores hold is out of date from now on.
+      // The stores of departing members are stale from here on.
       const lost = lostWith(
         map,
         leaving.flatMap(({ id }) => reports.get(id)?.store ?? []),
@@ -125,7 +122,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   }
 }
 
-/** The members that a step waits for: all except those that were declared lost. */
+/** Returns the members that a phase waits for, which excludes those declared lost. */
 export function neededMembers(
   map: Pick<ClusterMap, 'present' | 'change' | 'lost'>,
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'store'>>,
@@ -136,7 +133,7 @@ export function neededMembers(
     .filter((id) => !without.includes(id) && !map.lost.includes(reports.get(id)?.store ?? 0));
 }
 
-/** The next map, with these parts replaced and everything else unchanged. */
+/** Returns a draft of the next map with the given fields replaced. */
 export function followedBy(
   { deciders: _, ...map }: ClusterMap,
   parts: Partial<
@@ -149,7 +146,7 @@ export function followedBy(
   return { ...map, ...parts, number: map.number + 1 };
 }
 
-/** N of buckets that do not say: it follows the bucket `default`. */
+/** Returns the default replication factor, which tracks that of the `default` bucket. */
 function usualCopies({ replication, present }: ClusterMap, next: Arrangement): number {
   const copiesIn = ({ buckets }: Arrangement): number | undefined =>
     buckets.find(({ name }) => name === 'default')?.replication;
@@ -157,12 +154,11 @@ function usualCopies({ replication, present }: ClusterMap, next: Arrangement): n
   return copies === copiesIn(present) ? replication : (copies ?? replication);
 }
 
-/** The lost stores of a map, with more. */
 export function lostWith({ lost }: ClusterMap, stores: readonly number[]): readonly number[] {
   return [...new Set([...lost, ...stores])].sort((a, b) => a - b);
 }
 
-/** The nodes without those that nobody waits for. Either list may name a node twice. */
+/** Builds the sorted, deduplicated `without` field, which is omitted if it would be empty. */
 export function withoutThese(nodes: readonly NodeId[]): Pick<LayoutChange, 'without'> {
   return nodes.length === 0 ? {} : { without: [...new Set(nodes)].sort() };
 }

@@ -31,11 +31,11 @@ const map: ClusterMap = {
   lost: [],
 };
 
-test('during a change those that come and those that go are members', () => {
+test('both joining and leaving nodes are members during a change', () => {
   expect(membersOf(map).map(({ id }) => id)).toEqual(nodes('n1 n2 n3 n4'));
 });
 
-test('next owners are sent writes under copy, and count beside the present ones under both', () => {
+test('new replicas receive writes in the copy phase and count toward quorums in the joint phase', () => {
   const present = nodes('n1 n2 n3');
   const next = nodes('n2 n3 n4');
   expect(partitionOwners(present, 'copy', next)).toEqual({
@@ -52,21 +52,21 @@ test('next owners are sent writes under copy, and count beside the present ones 
   });
 });
 
-test('a partition whose owners stay is not touched, whatever their order', () => {
+test('a partition that keeps its replicas is unaffected, regardless of their order', () => {
   const present = nodes('n1 n2');
   for (const step of ['copy', 'both', 'tidy', undefined] as const) {
     expect(partitionOwners(present, step, nodes('n2 n1')).groups).toEqual([present]);
   }
 });
 
-test('fewer copies are a change, too: the level has to be met among those that stay', () => {
+test('lowering the replication factor also requires a quorum of the remaining replicas', () => {
   expect(partitionOwners(nodes('n1 n2 n3'), 'both', nodes('n1')).groups).toEqual([
     nodes('n1 n2 n3'),
     nodes('n1'),
   ]);
 });
 
-test('a map is read as it was written, and what is no map is told apart', () => {
+test('round-trips a map and rejects invalid text', () => {
   expect(decodeMap(encodeMap(map))).toEqual(map);
   for (const text of ['', 'null', '{}', '{"number":2}', encodeMap({ ...map, number: 0 })])
     expect(decodeMap(text)).toBeUndefined();

@@ -1,12 +1,11 @@
 /**
- * The cluster map: one numbered text that says who the members are, which buckets there are, and so who owns each key. A change of
- * owners goes through several maps, and each of them is decided by the deciders of the map before it.
+ * The cluster map is a versioned document that lists the members and buckets, and thereby determines the replicas of every key. The
+ * voters of each map choose the next one. Map 1 is derived from the configuration file and is never stored.
  *
- * - `copy`: the next owners fill themselves, and the present ones decide alone.
- * - `both`: every request needs its level among the present owners, and among the next ones.
- * - `tidy`: the new owners decide alone. The former ones hand over what they still hold, and drop it.
- *
- * Map 1 is what the configuration file says. Nothing is stored of it.
+ * A membership change has three phases:
+ * - `copy`: the new replicas copy the data, and only the old replicas count toward quorums.
+ * - `both` (joint): every request must meet its consistency level among both the old and the new replicas.
+ * - `tidy` (cleanup): only the new replicas count. The former replicas transfer their remaining data and drop it.
  */
 
 import type { AccessPolicy } from '../access/access-policy.ts';
@@ -15,7 +14,6 @@ import type { Bucket } from '../layout/bucket.ts';
 import type { LayoutMember } from '../layout/layout.ts';
 import type { SettledStore } from './settled-stores.ts';
 
-/** A member, and where it is reached. */
 export interface MapMember extends LayoutMember {
   readonly host: string;
   readonly clientPort: number;
@@ -23,7 +21,7 @@ export interface MapMember extends LayoutMember {
   readonly httpPort: number;
 }
 
-/** Members and buckets: all that decides who owns which key. */
+/** The members and buckets, which together determine placement. */
 export interface Arrangement {
   readonly members: readonly MapMember[];
   readonly buckets: readonly Bucket[];
@@ -33,72 +31,68 @@ export type ChangeStep = 'copy' | 'both' | 'tidy';
 
 export interface LayoutChange {
   readonly step: ChangeStep;
-  /** Under `copy` and `both` the next arrangement, under `tidy` the former one. */
+  /** The target arrangement in the copy and joint phases, and the former one in the cleanup phase. */
   readonly other: Arrangement;
-  /** Members that were declared lost. No step waits for them. */
+  /** Members that were declared lost. No phase waits for them. */
   readonly without?: readonly NodeId[];
 }
 
-/** A decider is a data store and not a node: a node with an empty disk has another store, and no vote. */
+/** A vote belongs to a store, not to a node. A node with an empty disk has a new store and can't vote. */
 export interface VoterEntry {
   readonly node: NodeId;
-  /** The replica id of its store. */
+  /** The replica ID of the store. */
   readonly store: number;
 }
 
 /**
- * The data store that votes for a member on linearizable keys. Another store of the member has forgotten what it promised and acknowledged, so
- * it has no vote until a map names it.
+ * The store that votes for a member on linearizable keys. Any other store of that member lacks its promises and accepted writes, so
+ * it can't vote until a map names it.
  */
 export interface VotingStore extends VoterEntry {
-  /**
-   * Takes the place of `store`, which is lost. Until it holds all that the other owners hold, a decision needs a majority with the one and a
-   * majority with the other.
-   */
+  /** The replacement for `store`, which is lost. Until it is in sync, a decision needs a majority under both configurations. */
   readonly next?: number;
-  /** An operator has accepted that what only `store` held is lost. */
+  /** Set if an operator has accepted the loss of any data that only `store` held. */
   readonly isGivenUp?: true;
 }
 
-/** A bucket that there is no more. */
 export interface DeletedBucket {
   readonly name: string;
-  /** The number of the map that took it away. */
+  /** The version of the map that deleted the bucket. */
   readonly by: number;
-  /** No member holds anything of it, so the name is free. */
+  /** True once all members have dropped the bucket's data, so the name can be reused. */
   readonly isGone: boolean;
 }
 
 export interface ClusterMap {
-  /** Counts up from 1. */
+  /** The map version, starting at 1. */
   readonly number: number;
   readonly clusterId: string;
-  /** Q: see `Layout`. */
+  /** The number of partitions (Q). See `Layout`. */
   readonly partitions: number;
-  /** N of buckets that do not say. */
+  /** The default replication factor. */
   readonly replication: number;
-  /** What all nodes agreed on when the cluster had map 1. Greetings compare it. */
+  /** Identifies the configuration that all nodes shared at map 1. Nodes compare it during the handshake. */
   readonly origin: string;
-  /** Who decides now. */
+  /** The arrangement that is currently in effect. */
   readonly present: Arrangement;
   readonly change: LayoutChange | undefined;
-  /** Those who decide the next map. Empty in map 1: all members do, and each of them has to agree. */
+  /** The voters for the next map. Empty in map 1, where all members vote and must agree unanimously. */
   readonly deciders: readonly VoterEntry[];
-  /** Stores that were declared lost, by replica id. None of them may come back. */
+  /** The replica IDs of stores that were declared lost and may never rejoin. */
   readonly lost: readonly number[];
-  /** See `settled-stores.ts`. Missing until a change has ended. */
+  /** See `settled-stores.ts`. Absent until the first change completes. */
   readonly settled?: readonly SettledStore[];
-  /** See `deleted-buckets.ts`. Missing: none was ever deleted. */
+  /** See `deleted-buckets.ts`. Absent if no bucket was ever deleted. */
   readonly deleted?: readonly DeletedBucket[];
-  /** Sorted by node. Missing: there never was a linearizable bucket. See `voting-stores.ts`. */
+  /** The stores that vote on linearizable keys (`voting-stores.ts`), sorted by node. Absent if there never was such a bucket. */
   readonly voters?: readonly VotingStore[];
-  /** Leaders of linearizable keys take greater rounds only. See `roundsFromOf` and `revision-floor.ts`. */
+  /** Leaders of linearizable keys must use ballots above this one. See `roundsFromOf` and `revision-floor.ts`. */
   readonly roundsFrom?: number;
-  /** Who may do what. Missing: everybody may do everything. */
+  /** The access control policy. If it is absent, access is unrestricted. */
   readonly access?: AccessPolicy;
 }
 
-/** All nodes that take part: those that own keys, will own some, or have still to hand some over. Sorted by id. */
+/** Returns all members, including joining and leaving ones, sorted by ID. */
 export function membersOf({ present, change }: Pick<ClusterMap, 'present' | 'change'>): readonly MapMember[] {
   const byId = new Map<NodeId, MapMember>();
   for (const member of change?.other.members ?? []) byId.set(member.id, member);
@@ -106,29 +100,29 @@ export function membersOf({ present, change }: Pick<ClusterMap, 'present' | 'cha
   return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** Who counts for one partition, and for what. */
+/** The roles of the nodes for one partition. */
 export interface PartitionOwners {
-  /** The nodes that a request may count: the members of all groups, each once. */
+  /** The nodes that count toward quorums: the union of all groups. */
   readonly homes: readonly NodeId[];
-  /** The sets of nodes among which a level must be met: one, or two under `both`. */
+  /** The replica sets that must each meet the consistency level. There are two in the joint phase, and one otherwise. */
   readonly groups: readonly (readonly NodeId[])[];
-  /** The nodes that make new versions. */
+  /** The nodes that may create new versions. */
   readonly coordinatingReplicas: readonly NodeId[];
-  /** Next owners that get every write but do not count yet. */
+  /** New replicas that receive every write but don't count toward quorums yet. */
   readonly learners: readonly NodeId[];
 }
 
-/** A partition whose owners change. */
+/** A partition whose replicas are changing. */
 export interface ChangedPartition {
   readonly partition: PartitionId;
   readonly present: readonly NodeId[];
-  /** The next owners, under `tidy` the former ones. */
+  /** The new replicas or, in the cleanup phase, the former ones. */
   readonly other: readonly NodeId[];
 }
 
 const nobody: readonly NodeId[] = [];
 
-/** `other`: the homes of the partition in the other arrangement. `undefined`: no change is under way. */
+/** `other` holds the partition's replicas in the other arrangement, or is `undefined` if no change is in progress. */
 export function partitionOwners(
   present: readonly NodeId[],
   step: ChangeStep | undefined,
@@ -147,12 +141,12 @@ export function partitionOwners(
   };
 }
 
-/** The text in which a map is stored and sent. These names may not change. */
+/** Serializes a map for the disk and the network. The property names are part of the format and must not change. */
 export function encodeMap(map: ClusterMap): string {
   return JSON.stringify(map);
 }
 
-/** `undefined`: the text is no map. */
+/** Returns `undefined` if the text is not a valid map. */
 export function decodeMap(text: string): ClusterMap | undefined {
   let map: ClusterMap;
   try {

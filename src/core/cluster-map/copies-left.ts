@@ -1,18 +1,16 @@
-/** What is left of the keys when members are lost with their disks. */
-
 import type { NodeId, PartitionId } from '../identity.ts';
 import { Placement } from '../layout/placement.ts';
 import type { Hash64 } from '../layout/token.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
-/** Of the buckets with the fewest copies. */
+/** The copies that survive the loss of some members, for the buckets with the lowest replication factor. */
 export interface CopiesLeft {
-  /** Copies of each key before. */
+  /** The replication factor. */
   readonly copies: number;
   readonly partitions: number;
-  /** Partitions of which one copy is left. */
+  /** The number of partitions with one surviving copy. */
   readonly one: number;
-  /** Partitions of which none is left. */
+  /** The number of partitions with no surviving copy. */
   readonly none: number;
 }
 

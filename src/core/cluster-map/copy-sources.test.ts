@@ -17,14 +17,14 @@ const reachable = {
 const order = (owners: readonly (readonly NodeId[])[], partition = 0) =>
   copySources(owners, reachable, partition as PartitionId);
 
-test('owners that are about as near take turns, a distant one comes last, and one that is down never', () => {
+test('rotates among nearby replicas, puts distant ones last and skips those that are down', () => {
   expect(order([[n1, far, n2, down]], 0)).toEqual([n1, n2, far]);
   expect(order([[n1, far, n2, down]], 1)).toEqual([n2, n1, far]);
   expect(order([[down]])).toEqual([]);
   expect(order([])).toEqual([]);
 });
 
-test('who owns the keys of all buckets is asked for them, and without such a node everybody', () => {
+test('prefers replicas that hold all buckets, and otherwise uses every replica', () => {
   expect(order([[n1, n2], [n2]])).toEqual([n2]);
   expect(order([[n1], [n2, n3]])).toEqual([n1, n2, n3]);
 });

@@ -1,5 +1,3 @@
-/** Describes a copy of whole partitions, and chooses the nodes to copy them from. */
-
 import type { NodeId, PartitionId } from '../identity.ts';
 
 export interface CopyCounts {
@@ -9,13 +7,13 @@ export interface CopyCounts {
 }
 
 export interface CopyRequest {
-  /** The partitions to copy. Complete ones are removed, so that another attempt can resume. */
+  /** The partitions to copy. Completed ones are removed, so that a later attempt can resume. */
   readonly missing: Set<PartitionId>;
   /** Updated during the copy. */
   readonly counts: CopyCounts;
-  /** The nodes that hold a partition, for each wanted class of buckets. */
+  /** Returns the replicas of a partition for each class of buckets that is being copied. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
-  /** Whether the node lacks all of its keys, because it joins or has lost its store. No quorum waits for it then. */
+  /** True if the node lacks all of its keys, because it is joining or has lost its store. No quorum waits for it in that case. */
   readonly isUrgent: boolean;
 }
 
@@ -24,15 +22,13 @@ export interface ReachableNodes {
   latencyMs(node: NodeId): number;
 }
 
-/** A node whose answers take up to this many times as long as those of the nearest one counts as near, too. */
+/** A node counts as nearby if its latency is at most this multiple of the lowest latency. */
 const nearFactor = 3;
 
 /**
- * The nodes to ask, in order. `owners`: for each class of buckets that comes to the asking node, its present owners. Buckets with
- * fewer copies have fewer owners, so a node that owns everything is preferred, if there is one.
- *
- * Nodes that are about equally near take turns, by partition. Otherwise one of them would have to serve everything that is
- * copied, and its clients would notice.
+ * Returns the nodes to copy a partition from, in order of preference. `owners` lists the current replicas of each incoming class of
+ * buckets. Nodes that hold all classes are preferred. Nearby nodes rotate by partition, so that no single node serves the whole
+ * copy and slows down its clients.
  */
 export function copySources(
   owners: readonly (readonly NodeId[])[],

@@ -1,21 +1,21 @@
 /**
- * The names of deleted buckets. A map takes the bucket away, and from then on no member serves it. The name is free only when each member has
- * dropped its records and its hints, or an old value could come back under a new bucket of that name.
+ * A deleted bucket's name stays reserved until every member has dropped its records and hints. Otherwise, old values could reappear
+ * in a new bucket with the same name.
  *
- * A store that comes back in an earlier state may still have the records. So the map remembers the deletion, and a node that takes it after a
- * map in which the name was not free drops them first.
+ * A restored store may still have the records, so the map remembers the deletion. A node that has not yet seen the name released
+ * drops those records before it adopts the map.
  */
 
 import type { NodeId } from '../identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
 import { type ClusterMap, membersOf } from './cluster-map.ts';
 
-/** The map in which names are free that were not. `undefined`: none is due. All reports must have been asked for under this very map. */
+/** Returns a map that releases bucket names, or `undefined` if none is ready. All reports must have been requested under `map`. */
 export function mapWithFreeNames(
   map: ClusterMap,
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'number' | 'droppedUpTo'>>,
 ): MapDraft | undefined {
-  // Members that join or leave would also have to be waited for.
+  // Wait for the change to end, because joining and leaving members would also have to report.
   if (map.change !== undefined) return undefined;
   let droppedByAll = map.number;
   for (const { id } of membersOf(map)) {
@@ -31,12 +31,12 @@ export function mapWithFreeNames(
     : undefined;
 }
 
-/** Whether there are names that are not free yet. */
+/** Returns true if the name of any deleted bucket is still reserved. */
 export function hasNamesInUse({ deleted }: Pick<ClusterMap, 'deleted'>): boolean {
   return deleted?.some(({ isGone }) => !isGone) === true;
 }
 
-/** The buckets of which a store may hold deleted keys that `map` takes for gone. `before`: the map that it followed last. */
+/** Returns the bucket names released since `before`, the store's previous map. The store may still hold their old keys. */
 export function bucketsToForget(
   { deleted = [] }: Pick<ClusterMap, 'deleted'>,
   before: Pick<ClusterMap, 'deleted'> | undefined,

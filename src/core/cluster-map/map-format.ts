@@ -1,10 +1,10 @@
 /**
- * The storage format of a store that holds a cluster map. Releases that would serve by the map in another way than it is meant cannot read
- * the format, so they refuse the data directory, and nobody talks to them.
- *
- * Format 2: there is a map. Format 3: a map has given a bucket another number of copies, or deleted one. Format 6: there is, or was, a
- * linearizable bucket. Then the store also has records and promises that earlier releases don't know. Format 7: a map says who may do what, and
- * earlier releases would let everybody do everything.
+ * Returns the storage format that a map requires. Releases that would misinterpret the map can't read this format, so they reject
+ * the data directory and peers don't connect to them.
+ * - 2: any stored map.
+ * - 3: a bucket's replication factor was changed, or a bucket was deleted.
+ * - 6: a linearizable bucket exists or once existed, so the store has records and promises that earlier releases can't read.
+ * - 7: the map has an access policy, which earlier releases would not enforce.
  */
 
 import { copiesMax, ownerClasses } from '../layout/owner-class.ts';

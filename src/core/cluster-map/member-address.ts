@@ -1,4 +1,4 @@
-/** Where a member is reached. An address is not part of a member's identity, and placement does not depend on it. */
+/** A member's network address. It is not part of the member's identity, and placement does not depend on it. */
 
 import type { Arrangement, ClusterMap, MapMember } from './cluster-map.ts';
 
@@ -8,7 +8,7 @@ export function addressOf({ host, clientPort, peerPort, httpPort }: MemberAddres
   return { host, clientPort, peerPort, httpPort };
 }
 
-/** The form in which handshakes, gossip and the data directory hold an address. It must not change. */
+/** Encodes an address for handshakes, gossip and the data directory. This format must not change. */
 export function encodeAddress({ host, clientPort, peerPort, httpPort }: MemberAddress): string {
   return `${host} ${clientPort} ${peerPort} ${httpPort}`;
 }
@@ -45,7 +45,7 @@ export function membersAt(members: readonly MapMember[], lookup: AddressLookup):
   return moved.every((member, index) => member === members[index]) ? members : moved;
 }
 
-/** Replaces addresses in both arrangements, and keeps the number of the map. Returns the same object if no address differs. */
+/** Replaces addresses in both arrangements without changing the map version. Returns the same object if no address differs. */
 export function mapAt(map: ClusterMap, lookup: AddressLookup): ClusterMap {
   const arrangementAt = (arrangement: Arrangement): Arrangement => {
     const members = membersAt(arrangement.members, lookup);

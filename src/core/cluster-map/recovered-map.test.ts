@@ -18,12 +18,12 @@ const settled: ClusterMap = {
 };
 const lost = { nodes: [nodeId('n2'), nodeId('n1')], stores: [2, 1] };
 
-test('every map that is not recovered yet leads to a number of its own, which is far greater', () => {
+test('each starting version yields a distinct and much higher recovered version', () => {
   expect([1, 2, 7].map(recoveredNumber)).toEqual([2_000_000, 3_000_000, 8_000_000]);
   expect([8_000_000, 8_000_001].map(recoveredNumber)).toEqual([9_000_000, 10_000_000]);
 });
 
-test('a recovery declares stores lost, and a change that is under way goes on without their nodes', () => {
+test('a recovery declares stores lost and lets a change in progress continue without their nodes', () => {
   const next = recoveredMap(settled, lost);
   expect(next).toMatchObject({ number: 8_000_000, present, lost: [1, 2, 9] });
   expect([next.change, 'deciders' in next]).toEqual([undefined, false]);
@@ -34,7 +34,7 @@ test('a recovery declares stores lost, and a change that is under way goes on wi
   });
 });
 
-test('parts that have declared each other lost do not follow each other, and a lost node follows the others', () => {
+test('the two sides of a split ignore each other, but a lost node adopts the recovered map', () => {
   const [one, other] = [{ lost: [1, 2, 9] }, { lost: [3, 9] }];
   expect(isOfLostPart(other, one, 3)).toBe(true);
   expect(isOfLostPart(one, other, 1)).toBe(true);

@@ -1,36 +1,35 @@
 /**
- * The map with which a cluster goes on after most of its deciders were lost for good. All survivors decide it: the members that nobody
- * declared lost. It names new deciders among them, and declares the stores of the others lost. It moves no data.
- *
- * - The lost deciders may have decided maps of which no survivor has heard. The number of the recovered map is greater than theirs, so a lost
- *   node that comes back follows it, and finds out that its store is lost.
- * - The number follows from the map that the recovery starts from, and a survivor votes on it only while it serves by that map. So the
- *   recovered map undoes nothing that a survivor has followed before its vote.
- * - Two operators may take different nodes for lost. Every survivor has to agree, and remembers its votes on each number. So no two maps get
- *   one number as long as one node survives for both operators, and keeps its disk.
- * - The deciders may live after all, and the recovery may never be completed. Votes on the next ordinary map are votes on another number, so
- *   they do not wait for it. From that map on, a recovery has another number, too.
+ * Builds the map that recovers a cluster after most of its voters are permanently lost. The map names new voters among the
+ * survivors and declares the other stores lost. It moves no data. Recovery is safe for these reasons:
+ * - The lost voters may have chosen maps that no survivor has seen. The recovered map has a higher version, so a lost node that
+ *   returns adopts it and learns that its store is lost.
+ * - The version is derived from the starting map, and a survivor votes only while that map is its current one. Recovery therefore
+ *   never undoes a map that a survivor adopted before voting.
+ * - Two operators may declare different nodes lost. Every survivor must agree and persists its votes, so two maps can't share a
+ *   version as long as the recoveries have a survivor in common that keeps its disk.
+ * - The voters may be alive after all, and the recovery may never finish. It doesn't block the next ordinary map, which has a
+ *   different version. A recovery from that later map has a different version too.
  */
 
 import type { NodeId } from '../identity.ts';
 import { followedBy, lostWith, type MapDraft, withoutThese } from './change-steps.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
-/** More maps than anybody makes between two recoveries. */
+/** An upper bound on the number of maps between two recoveries. */
 const mapsMax = 1_000_000;
 
-/** The number of the map that recovers a cluster from the map with this number. The next ordinary map leads to another one. */
+/** Returns the version of the map that recovers from version `number`. Consecutive versions yield different results. */
 export function recoveredNumber(number: number): number {
   return (Math.floor(number / mapsMax) + (number % mapsMax) + 1) * mapsMax;
 }
 
-/** A change that is under way goes on without the lost members. */
+/** Any change in progress continues without the lost members. */
 export function recoveredMap(
   map: ClusterMap,
   lost: {
     readonly nodes: readonly NodeId[];
     readonly stores: readonly number[];
-    /** Survivors that have other stores than those that vote on linearizable keys. What only these held is given up. */
+    /** Survivors that no longer have their voting store for linearizable keys. Data that only those stores held is abandoned. */
     readonly forgetful?: readonly NodeId[];
   },
 ): MapDraft {
@@ -48,14 +47,14 @@ export function recoveredMap(
 }
 
 /**
- * Whether `other` comes from members that `own` declares lost and that have in turn declared this store lost. Each part of such a
- * cluster continues alone, because following the other would throw away everything that this part has.
+ * Detects a split cluster: `other` comes from members that `own` declares lost, and it declares this store lost in turn. Each side
+ * then continues independently, because adopting the other's map would discard all of this side's data.
  */
 export function isOfLostPart(
   other: Pick<ClusterMap, 'lost'>,
   own: Pick<ClusterMap, 'lost'>,
   store: number,
 ): boolean {
-  // Stores are never removed from the list, so every later map of this part contains them.
+  // The list of lost stores only grows, so every later map of this side would include all of ours.
   return other.lost.includes(store) && own.lost.some((lost) => !other.lost.includes(lost));
 }

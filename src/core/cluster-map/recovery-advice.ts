@@ -8,10 +8,10 @@ import type { NodeId } from '../identity.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { electorateOf } from './paxos/voters.ts';
 
-/** Returns the replica id of a member's current store, or `undefined` if the member is down. */
+/** Returns the replica ID of a member's current store, or `undefined` if the member is down. */
 type StoreOf = (node: NodeId) => number | undefined;
 
-/** Returns the advice if too few voters have kept their stores to decide another cluster map. */
+/** Returns advice if too few voters have kept their stores to choose another cluster map. */
 export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string | undefined {
   const { voters, needed } = electorateOf(map);
   const replaced = voters.filter(
@@ -21,7 +21,7 @@ export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string
   return adviceFor(map, replaced, 'the cluster cannot change its members or buckets');
 }
 
-/** Returns the advice if most replicas of a linearizable key have new stores, and no operator has accepted that yet. */
+/** Returns advice if most replicas of a linearizable key have new stores, and no operator has accepted that yet. */
 export function keyRecoveryAdvice(
   map: ClusterMap,
   replicas: readonly NodeId[],
@@ -31,7 +31,7 @@ export function keyRecoveryAdvice(
     ({ node, store, isGivenUp }) =>
       replicas.includes(node) && isGivenUp !== true && (storeOf(node) ?? store) !== store,
   );
-  // A key with a single replica gets its vote back with the next map, if the cluster can decide one.
+  // A single replica regains its vote with the next map, provided that the cluster can still choose one.
   if (replaced.length < Math.max(2, quorumOf(replicas.length)))
     return replaced.length > 0 ? clusterRecoveryAdvice(map, storeOf) : undefined;
   return adviceFor(map, replaced, 'this linearizable key is unavailable');

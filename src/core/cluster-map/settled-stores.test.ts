@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { nextReplicaId, replicaId } from '../identity.ts';
 import { isSettled, settledAfter } from './settled-stores.ts';
 
-test('what a store has named up to an epoch is settled, and nothing later, whatever id the store has come to', () => {
-  // Of the second store the next id is smaller.
+test('only writes up to the reported epoch are settled, even after the replica ID rolls over', () => {
+  // For the second store, the next ID wraps around to a smaller one.
   for (const made of [replicaId(5), replicaId(Number.MAX_SAFE_INTEGER - 3)]) {
     const next = nextReplicaId(made);
     const says = (newest: number): readonly boolean[] =>
@@ -20,7 +20,7 @@ test('what a store has named up to an epoch is settled, and nothing later, whate
   expect(isSettled(undefined, { replica: replicaId(5), epoch: 1 })).toBe(false);
 });
 
-test('the greater of two epochs is kept, also of a store that says nothing this time, and none of a store that is lost', () => {
+test('keeps the higher epoch, retains stores that did not report and drops lost stores', () => {
   const first = settledAfter(
     undefined,
     [

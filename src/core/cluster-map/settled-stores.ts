@@ -1,31 +1,31 @@
 /**
- * How far the stores of the members had gone when the last change of owners ended.
+ * Records, for each store, the newest epoch that had no writes left in hints when the last membership change ended.
  *
- * A member may take a write at ANY for a key that others own. It names the write by an epoch of its own store, and keeps it as a
- * hint. Perhaps nobody else has seen that write, and yet a client has deleted it through another node, by its context. So such a
- * deletion must never be forgotten.
+ * A member may accept a write at ANY for a key that it doesn't replicate. It assigns a dot from its own store and keeps the write
+ * as a hint. A client can use its context to delete that write through another node before any replica has seen it, so such a
+ * tombstone must never be garbage-collected.
  *
- * Owners name their own writes in the same way, and a member may own nothing after a change. That is why each member then says up
- * to which epoch none of its writes waits in a hint.
+ * A replica's ordinary writes look the same once a change moves the key away from it. To tell the two apart, each member reports
+ * this epoch at the end of a change.
  */
 
 import type { Actor } from '../causality/clocks.ts';
 import { epochPlace, storeOf } from '../identity.ts';
 
 export interface SettledStore {
-  /** The replica id that the store was made with. */
+  /** The replica ID that the store was created with. */
   readonly store: number;
-  /** The newest epoch of that store up to which no write waits in a hint. See `epochPlace`. */
+  /** No write from this epoch or an earlier one is waiting in a hint. See `epochPlace`. */
   readonly newest: number;
 }
 
-/** Whether no write of this actor can still wait, unseen, in a hint of its store. */
+/** Returns true if no write of this actor can still be waiting, undelivered, in its store's hints. */
 export function isSettled(settled: readonly SettledStore[] | undefined, actor: Actor): boolean {
   const known = settled?.find(({ store }) => storeOf(store) === storeOf(actor.replica));
   return known !== undefined && epochPlace(known.store, actor) <= known.newest;
 }
 
-/** What is known after a change, from what was known before it and what the members have said since. */
+/** Merges the members' reports into the previous list and drops lost stores. */
 export function settledAfter(
   before: readonly SettledStore[] | undefined,
   said: Iterable<SettledStore>,

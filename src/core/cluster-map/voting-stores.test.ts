@@ -19,7 +19,7 @@ const voters: readonly VotingStore[] = [
   { node: n3, store: 3 },
 ];
 
-/** Voters when these stores are there now. `level`: those that hold what the others hold. */
+/** Returns the next voting stores, given the current stores and those that are in sync. */
 function next(
   before: readonly VotingStore[] | undefined,
   stores: readonly (number | undefined)[],
@@ -30,13 +30,13 @@ function next(
   return votersOf(draft, { storeOf, isLevel: (store) => level.includes(store) });
 }
 
-test('the first map with a linearizable bucket names the stores that vote, and no map without one does', () => {
+test('voting stores are first named by the first map with a linearizable bucket', () => {
   expect(next(undefined, [1, 2, 3])).toEqual(voters);
   const ordinary = { ...map, present: { ...present, buckets: [] } };
   expect(votersOf(ordinary, { storeOf: () => 1, isLevel: () => true })).toBeUndefined();
 });
 
-test('a new disk votes beside the lost one until it is level, and then alone', () => {
+test('a new store votes jointly with the lost one until it is in sync, and then replaces it', () => {
   const both = next(voters, [1, 2, 7]);
   expect(both?.[2]).toEqual({ node: n3, store: 3, next: 7 });
   const byNode = new Map(both?.map((voter) => [voter.node, voter]));
@@ -46,30 +46,30 @@ test('a new disk votes beside the lost one until it is level, and then alone', (
   ]);
   expect(next(both, [1, 2, 7])).toEqual(both);
   expect(next(both, [1, 2, 7], [7])?.[2]).toEqual({ node: n3, store: 7 });
-  // The disk was found again, or yet another one was put in.
+  // The old disk comes back, or the new one is replaced again.
   expect(next(both, [1, 2, 3])).toEqual(voters);
   expect(next(both, [1, 2, 8], [7])?.[2]).toEqual({ node: n3, store: 3, next: 8 });
 });
 
-test('that a store was given up is remembered while its node is away, and until another one votes', () => {
+test('an abandoned store stays marked while its node is down and until a replacement votes', () => {
   const givenUp = [...voters.slice(0, 2), { node: n3, store: 3, isGivenUp: true } as const];
   expect(next(givenUp, [1, 2, undefined])).toEqual(givenUp);
   expect(next(givenUp, [1, 2, 7])?.[2]).toEqual({ node: n3, store: 3, isGivenUp: true, next: 7 });
   expect(next(givenUp, [1, 2, 3])).toEqual(voters);
 });
 
-test('rounds are left out when a majority of the owners may have lost their stores, once for each such loss', () => {
+test('skips ballots once each time that a majority of the replicas may have lost their stores', () => {
   const one = [...voters.slice(0, 2), { node: n3, store: 3, next: 7 }];
   const two = [{ node: n1, store: 1 }, { node: n2, store: 2, next: 8 }, ...one.slice(2)];
   expect(roundsFromOf({ ...map, voters }, { ...map, voters: one })).toBeUndefined();
   expect(roundsFromOf({ ...map, voters: one }, { ...map, voters: two })).toBe(2 ** 18);
   expect(roundsFromOf({ ...map, voters: two, roundsFrom: 2 ** 18 }, { ...map, voters: two })).toBe(2 ** 18);
-  // Declared lost, with their nodes.
+  // The stores are declared lost along with their nodes.
   const lost = { ...map, lost: [2, 3], voters };
   expect(roundsFromOf({ ...map, voters, roundsFrom: 2 ** 18 }, lost)).toBe(2 ** 19);
 });
 
-test('rounds are left out when a store votes at once that has promised nothing', () => {
+test('skips ballots when a store without promises gets to vote immediately', () => {
   const alone = { ...map, present: { ...present, members: members.slice(0, 1) } };
   const before = { ...alone, voters: voters.slice(0, 1), roundsFrom: 5 };
   const replaced = votersOf(before, { storeOf: () => 7, isLevel: () => false });
@@ -77,7 +77,7 @@ test('rounds are left out when a store votes at once that has promised nothing',
   const after = { ...alone, ...(replaced && { voters: replaced }) };
   expect(roundsFromOf(before, after)).toBe(2 ** 18 + 5);
   expect(roundsFromOf({ ...after, roundsFrom: 9 }, after)).toBe(9);
-  // A store that was level takes the place of the lost one, and knows all rounds.
+  // An in-sync replacement already knows all ballots.
   const level = [...voters.slice(0, 2), { node: n3, store: 7 }];
   const both = [...voters.slice(0, 2), { node: n3, store: 3, next: 7 }];
   expect(roundsFromOf({ ...map, voters: both }, { ...map, voters: level })).toBeUndefined();

@@ -1,12 +1,11 @@
 /**
- * Which data stores vote on linearizable keys. Owners vote as stores and not as nodes (see `OwnerGroups`), and only a cluster map can give a
- * store the vote of a member.
- *
- * - The first map with a linearizable bucket names the stores of all members. There is nothing yet that one of them could have forgotten.
- * - A member that comes is named before it owns anything.
- * - A member whose store is lost gets a vote again in two maps. The first names the new store as `next`. Once that store holds all that the other
- *   owners hold, the second one puts it in the place of the lost one.
- * - Where most owners of a key have lost their stores, the others may not know its newest state. They go on when somebody has accepted that.
+ * Determines which stores vote on linearizable keys. Acceptors are stores, not nodes (see `OwnerGroups`), and only a cluster map
+ * can give a member's vote to a store.
+ * - The first map with a linearizable bucket names every member's store. At that point, no store has state to lose.
+ * - A joining member's store is named before it becomes a replica.
+ * - A member that lost its store regains its vote in two maps. The first names the new store as `next`. Once that store is in sync
+ *   with the other replicas, the second map replaces the lost store with it.
+ * - If most replicas of a key lose their stores, the rest may lack its latest state. They resume once an operator accepts that.
  */
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
@@ -29,7 +28,7 @@ function copiesOfLinearizable({ present, change }: Buckets): readonly number[] {
   );
 }
 
-/** Whether the map names a new store of the node that has no vote yet. `store`: it has to be this one. */
+/** Returns true if the map names a replacement store for the node that can't vote yet. If `store` is given, it must match. */
 export function isAwaitingVote(
   { voters }: Pick<ClusterMap, 'voters'>,
   node: NodeId,
@@ -40,13 +39,13 @@ export function isAwaitingVote(
 }
 
 export interface KnownStores {
-  /** The replica id of a member's present store. `undefined`: the member is down, and it is not known. */
+  /** Returns the replica ID of a member's current store, or `undefined` if the member is down. */
   readonly storeOf: (node: NodeId) => number | undefined;
-  /** Whether a store that is `next` holds all that the other owners of its keys hold. */
+  /** Returns true if a `next` store is in sync with the other replicas of its keys. */
   readonly isLevel: (store: number) => boolean;
 }
 
-/** The voters of the map that `draft` describes, or `undefined` if it needs none. */
+/** Returns the voting stores for `draft`, or `undefined` if it needs none. */
 export function votersOf(
   draft: Buckets & Pick<ClusterMap, 'lost' | 'voters'>,
   { storeOf, isLevel: isInSync }: KnownStores,
@@ -67,19 +66,19 @@ export function votersOf(
     if (store === known.store) return [{ node, store }];
     const lostStore = { node, store: known.store, ...(known.isGivenUp && { isGivenUp: known.isGivenUp }) };
     if (!isUsable) return [lostStore];
-    // It owns nothing yet. Or it is alone, and whatever it has is all there is.
+    // No catch-up is needed if the member is not a replica yet or is the only member.
     if (!owners.has(node) || members.length === 1) return [{ node, store }];
     if (known.next === store && isInSync(store)) return [{ node, store }];
     return [{ ...lostStore, next: store }];
   });
 }
 
-/** More rounds than a partition has between two such losses. */
+/** An upper bound on the number of ballots that a partition uses between two losses of a majority. */
 const roundsLeftOut = 2 ** 18;
 
 /**
- * The round from which leaders begin under the next map. It is raised when a majority of some owners may have lost their stores:
- * the others may not have heard of the last rounds, and no stamp may be given twice.
+ * Returns the ballot floor for the next map. It rises when a majority of some replica set may have lost their stores, because the
+ * survivors may have missed the latest ballots and a version must never be issued twice.
  */
 export function roundsFromOf(
   before: Pick<ClusterMap, 'voters' | 'lost' | 'roundsFrom'>,
@@ -95,7 +94,7 @@ export function roundsFromOf(
   return Math.min((roundsFrom ?? 0) + roundsLeftOut, roundMax - roundsLeftOut);
 }
 
-/** Members whose store votes at once, though it has promised nothing and was not compared: see `votersOf`. */
+/** Returns the members whose new store gets to vote immediately, without promises or anti-entropy. See `votersOf`. */
 function replacedVoters(
   before: Pick<ClusterMap, 'voters'>,
   next: Pick<ClusterMap, 'voters'>,
@@ -112,14 +111,14 @@ function lostVoters({ voters = [], lost }: Pick<ClusterMap, 'voters' | 'lost'>):
     .map(({ node }) => node);
 }
 
-/** The owners of a partition as voters. `owners`: the nodes of which each group needs a majority. */
+/** Maps a partition's replica sets to groups of voting stores. A decision needs a majority in each group. */
 export function votingGroups(
   owners: readonly (readonly NodeId[])[],
   voters: ReadonlyMap<NodeId, VotingStore>,
 ): OwnerGroups {
   const groups: (readonly number[])[] = [];
   for (const nodes of owners) {
-    // A member without a store never answers, but it still counts.
+    // A member without a named store can't vote, but still counts toward the group's size.
     groups.push(nodes.map((node) => voters.get(node)?.store ?? unnamed));
     if (nodes.some((node) => voters.get(node)?.next !== undefined))
       groups.push(nodes.map((node) => voters.get(node)?.next ?? voters.get(node)?.store ?? unnamed));
@@ -127,12 +126,12 @@ export function votingGroups(
   return groups;
 }
 
-/** No store has this replica id. */
+/** A replica ID that no store has. */
 const unnamed = 0;
 
-/** Linearizable keys with the same owners. One promise covers all of them. */
+/** A set of linearizable keys that have the same replicas and share one promise. */
 export interface KeyPartition {
-  /** N of their buckets. */
+  /** The replication factor of the keys' buckets. */
   readonly replication: number;
   readonly partition: PartitionId;
 }

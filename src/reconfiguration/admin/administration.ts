@@ -1,19 +1,13 @@
 /**
- * What an operator can ask about the cluster map. Any member answers, whether or not it is a decider.
+ * The operator's interface to the cluster map. Any member can serve it, whether or not it is a voter.
+ * - `plan` previews a change. A plan's ID is a hash of its content and the map version, so all members compute the same ID.
+ * - `apply` starts a plan and resolves when the first map is chosen. The voters drive the rest. Members gossip their latest plans.
+ * - `abort` resolves when the abort is decided. `status` shows when the cleanup has finished.
+ * - `recover` names new voters after a majority of them is permanently lost.
+ * - `createBucket`, `updateBucket` and `changeAccess` resolve when every available member has adopted the new map. Other members
+ *   adopt it before they serve again. A new replication factor starts a membership change, which can be aborted.
  *
- * - `plan` says what a change would move, and changes nothing. The short id of a plan is computed from its content and the number
- *   of the map, so every member gives the same plan the same id.
- * - `apply` begins a plan. It resolves when the first map of the change is decided, and the deciders do the rest. Any member can
- *   be asked, because members share their newest plans by gossip.
- * - `abort` takes back the change that is under way. It resolves when that is decided; `status` tells when everything is tidied
- *   up.
- * - `recover` names new deciders if most of them are lost for good, so that no change can be decided any more.
- * - `status` describes the cluster, and says what a change waits for and why.
- * - `createBucket`, `updateBucket` and `changeAccess` resolve when every member that is up serves by the new map. Members that
- *   are down learn of it before they serve. Another number of copies begins a change, which `abort` takes back like any other.
- *
- * Nothing here throws for a mistake of an operator: a refusal is a value, and its sentence says what to do. Only a failure of
- * this node's disk rejects.
+ * Operator errors are returned as a `Rejection`. A call rejects only if this node's disk fails.
  */
 
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
@@ -28,26 +22,26 @@ import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {
   plan(wish: ChangeWish): Promise<ChangePlan | Rejection>;
-  /** `planId`: `ChangePlan.id`. Resolves with the map that begins the change. */
+  /** Takes a `ChangePlan.id` and resolves with the first map of the change. */
   apply(planId: string): Promise<DecidedMap | Rejection>;
   /**
-   * `lost`: nodes that nobody has to wait for, because they are down for good. Once the owners have changed (`tidy`), a change
-   * cannot be taken back, but it can still end without the lost nodes. A lost node that remains a member can then be replaced.
+   * `lost` lists permanently down nodes that the change must not wait for. A change in the cleanup phase can't be aborted, but it
+   * can still finish without those nodes. A lost node that remains a member can then be replaced.
    */
   abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Rejection>;
   /** Every member that is not lost must be up. */
   recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection>;
   status(): Promise<ClusterStatus>;
-  /** `bucket`: complete, with all defaults filled in. */
+  /** `bucket` must have all defaults filled in. */
   createBucket(bucket: Bucket): Promise<DecidedMap | Rejection>;
-  /** The bucket is gone for good. Its name becomes free when all members have dropped what they hold of it. */
+  /** Permanently deletes a bucket. Its name can be reused once all members have dropped its data. */
   deleteBucket(name: string): Promise<DecidedMap | Rejection>;
   updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection>;
-  /** A revision above all that the partitions of this node have issued. */
+  /** Returns a revision greater than any that this node's partitions have issued. */
   recentRevision(): number;
   /** Makes all later revisions of linearizable keys greater than `revision`. */
   advanceRevisions(revision: number): Promise<DecidedMap | Rejection>;
-  /** Changes who may do what. `keepsAdministering`: see core/access/map-with-access.ts. */
+  /** Changes the access policy. See core/access/map-with-access.ts for `keepsAdministering`. */
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
@@ -55,29 +49,27 @@ export interface Administration {
   ): Promise<DecidedMap | Rejection>;
 }
 
-/** All changes at once, so that data move only once. A new node itself provides its zone and addresses. */
+/** A batch of changes, combined so that data moves only once. New nodes supply their own zones and addresses. */
 export interface ChangeWish {
-  /** Nodes that wait to be added: `ClusterStatus.waiting`. */
+  /** Nodes from `ClusterStatus.waiting`. */
   readonly add?: readonly NodeId[];
   readonly remove?: readonly NodeId[];
-  /** A member, and the waiting node that takes over exactly its partitions. */
+  /** Pairs of a member and the waiting node that takes over exactly its partitions. */
   readonly replace?: readonly (readonly [member: NodeId, by: NodeId])[];
-  /** By member. */
   readonly weights?: Readonly<Record<string, number>>;
-  /** By member. */
   readonly zones?: Readonly<Record<string, string>>;
-  /** Removed or replaced nodes that will not come back. What only they had is lost. */
+  /** Removed or replaced nodes that are permanently down. Data that only they held is lost. */
   readonly lost?: readonly NodeId[];
 }
 
 export interface ChangePlan {
   readonly kind: 'planned';
-  /** Six characters of 0-9 and a-f. */
+  /** Six lowercase hex digits. */
   readonly id: string;
-  /** The number of the map for which it was made. It cannot be applied to another map. */
+  /** The map version that the plan was made for. It can't be applied to any other. */
   readonly mapNumber: number;
   readonly moves: PlannedMoves;
-  /** Sentences that an operator should read before applying the plan. Often there are none. */
+  /** Warnings that the operator should read before applying the plan. */
   readonly notes: readonly string[];
 }
 
@@ -87,9 +79,9 @@ export interface DecidedMap {
 }
 
 export interface RecoveryWish {
-  /** Members that will not come back. What only they had is lost. None: deciders have only lost their disks. */
+  /** Members that are permanently down. Data that only they held is lost. Empty if the voters lost only their disks. */
   readonly lost?: readonly NodeId[];
-  /** The id of the cluster, as a confirmation, because what the lost nodes had cannot be brought back afterwards. */
+  /** The cluster ID, as a confirmation, because data on the lost nodes can't be brought back afterward. */
   readonly confirm: string;
 }
 
@@ -102,42 +94,42 @@ export interface RecoveredCluster {
 export interface Rejection {
   readonly kind: 'refused';
   /**
-   * `request`: the request is wrong in any state of the cluster. `state`: the cluster must change first. `unreachable`: too few
-   * members answered, so it may succeed later.
+   * `request` means that the request is invalid, `state` that it conflicts with the cluster's current state, and `unreachable` that
+   * too few members responded, so a retry may succeed.
    */
   readonly cause: 'request' | 'state' | 'unreachable';
-  /** What is wrong and what to do, in one sentence for people. */
+  /** A human-readable sentence that explains the problem and the remedy. */
   readonly reason: string;
-  /** Nobody knows yet whether the change was decided. */
+  /** Set if the outcome is unknown, so the change may still take effect. */
   readonly mayFollow?: true;
 }
 
 export interface ClusterStatus {
   readonly map: ClusterMap;
-  /** All members, including those that join or leave, sorted by id. */
+  /** All members, including joining and leaving ones, sorted by ID. */
   readonly members: readonly MemberStatus[];
-  /** Nodes that wait to be added. */
+  /** The nodes that are waiting to be added. */
   readonly waiting: readonly MapMember[];
-  /** Why the change does not go on yet, one sentence for each reason. Empty: no change is under way, or the next step is due. */
+  /** The reasons that the change can't advance yet. Empty if there is no change or its next phase is ready to start. */
   readonly waitsFor: readonly string[];
-  /** The last change that this node has seen, even if it has ended. `undefined`: none since the node started. */
+  /** The latest change that this node has seen since it started, whether running or finished. */
   readonly change: ObservedChange | undefined;
 }
 
 export interface MemberStatus {
   readonly member: MapMember;
-  /** `coming` and `leaving`: in the change that is under way. */
+  /** The member's role in the change in progress. */
   readonly role: 'member' | 'coming' | 'leaving';
   readonly isVoter: boolean;
-  /** The member's progress. `undefined`: it did not answer. */
+  /** `undefined` if the member didn't respond. */
   readonly progress: ChangeProgress | undefined;
 }
 
 export interface ObservedChange {
   readonly state: 'running' | 'done' | 'aborted';
-  /** The newest map of the change. */
+  /** The version of the change's latest map. */
   readonly mapNumber: number;
-  /** The time since this node learned of the first map of the change, up to its end. */
+  /** The time from when this node learned of the change until now, or until the change ended. */
   readonly durationMs: number;
 }
 

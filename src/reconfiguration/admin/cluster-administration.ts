@@ -1,5 +1,3 @@
-/** Carries out `Administration` on one member. */
-
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
 import { mapWithAccess } from '../../core/access/map-with-access.ts';
@@ -44,17 +42,17 @@ import type { PlannedChanges } from './planned-changes.ts';
 
 export interface AdministrationDependencies extends RecoveryDependencies {
   readonly env: Pick<Env, 'clock'>;
-  /** Of this node's store. All members have the same format. */
+  /** The storage format of this node's store, which all members share. */
   readonly identity: { readonly format: number };
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64' | 'onChange'>;
   readonly promises: Pick<PromiseStore, 'highestRound'>;
   readonly ask: AskMember;
   readonly plans: PlannedChanges;
-  /** Nodes that wait to be added, with their own descriptions. */
+  /** The nodes that are waiting to be added. */
   readonly waitingNodes: { readonly list: readonly MapMember[] };
 }
 
-/** Others may change the map meanwhile. Then a change of a bucket or of permissions is made again from the newer map. */
+/** A bucket or access change is retried against the newer map if a concurrent proposal wins. */
 const attemptsMax = 5;
 
 export class ClusterAdministration implements Administration {
@@ -81,7 +79,7 @@ export class ClusterAdministration implements Administration {
     return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes };
   }
 
-  /** Notes about unreachable nodes that leave. They have to hand over what they hold, so the change waits for them. */
+  /** Warns about departing nodes that are down. The change will wait for them to transfer their data. */
   #awayNotes({ remove = [], replace = [], lost = [] }: ChangeWish): readonly string[] {
     const { layout, handshakeOf } = this.#deps;
     const leaving = [...remove, ...replace.map(([node]) => node)];
@@ -89,7 +87,7 @@ export class ClusterAdministration implements Administration {
       .filter((node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined)
       .map(
         (node) =>
-          `${node} does not answer, and the change will wait for it: if it never comes back, add --lost ${node}`,
+          `${node} is not responding, and the change will wait for it; if it is permanently down, add --lost ${node}`,
       );
   }
 
@@ -100,19 +98,19 @@ export class ClusterAdministration implements Administration {
     if (plan === undefined) {
       return rejected(
         'request',
-        `no plan ${planId} is known here: a new plan reaches the other nodes after some seconds. Try again, or plan anew`,
+        `this node does not know plan ${planId}; a new plan takes a few seconds to reach the other nodes. Try again, or create a new plan`,
       );
     }
     if (plan.mapNumber !== map.number) {
       const reason =
-        `plan ${planId} was applied already, or another change came first: it was made for map ${plan.mapNumber}, and the cluster has map ${map.number}. ` +
+        `plan ${planId} was already applied, or another change came first: it was created for map ${plan.mapNumber}, but the cluster is at map ${map.number}. ` +
         'Check "kindred cluster status", and plan again only if the change is still needed';
       return rejected('state', reason);
     }
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
-    // What a node has copied for an earlier plan is out of date when the node joins again.
+    // If a node is dropped from the plan, mark its store lost, because the data that it copied would be stale if it joined later.
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
     const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
     const stores = lastStoresOf(this.#deps, [...lost, ...dropped.map(({ id }) => id)]);
@@ -122,17 +120,17 @@ export class ClusterAdministration implements Administration {
   async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     const { map } = this.#deps.layout;
     const { change } = map;
-    if (change === undefined) return rejected('state', 'no change is under way');
+    if (change === undefined) return rejected('state', 'no change is in progress');
     if (change.step === 'tidy' && lost.length === 0) {
       const reason =
-        'the owners have changed already, or the change is being taken back: wait for its end, and plan what is still to change';
+        'the change is already in its cleanup phase or is being aborted; wait for it to finish, then plan any remaining changes';
       return rejected('state', reason);
     }
     const members = membersOf(map);
     for (const node of lost) {
-      if (!members.some(({ id }) => id === node)) return rejected('request', `${node} is no member`);
+      if (!members.some(({ id }) => id === node)) return rejected('request', `${node} is not a member`);
     }
-    // A member that stays may come back with its data.
+    // A node that remains a member may come back with its data.
     const leaving = lost.filter((node) => map.present.members.every(({ id }) => id !== node));
     const stores = lastStoresOf(this.#deps, leaving);
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
@@ -153,7 +151,7 @@ export class ClusterAdministration implements Administration {
       if (present.has(id) && other.has(id)) return 'member';
       return present.has(id) === isFormer ? 'coming' : 'leaving';
     };
-    // A member that has not taken the map yet reports about the change before.
+    // Ignore a member that has not adopted this map, because its report describes the previous one.
     const progressOf = (id: NodeId): ChangeProgress | undefined => {
       const response = responses.get(id);
       return response !== undefined && response.number >= map.number ? response : undefined;
@@ -207,20 +205,20 @@ export class ClusterAdministration implements Administration {
 
   async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
     let outcome: DecidedMap | Rejection | undefined;
-    /** An attempt that may have been decided after all. */
+    /** An earlier attempt whose outcome is unknown. */
     let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
       const changed = change(map);
-      // The refusal may be about what that attempt has done: "there is such a bucket already".
+      // The rejection may be a result of that attempt, as in "bucket already exists".
       if (changed.kind === 'refused') return open ?? changed;
       if (changed.kind === 'unchanged') return { kind: 'decided', map };
       outcome = await this.#decide(changed.map);
       if (outcome.kind === 'refused' && outcome.mayFollow === true) open = outcome;
-      // Another map was decided instead.
+      // Retry only if a different map was chosen.
       if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
     }
-    return outcome ?? rejected('unreachable', 'other changes came first: try again');
+    return outcome ?? rejected('unreachable', 'other changes were decided first; try again');
   }
 
   async #decide(draft: MapDraft): Promise<DecidedMap | Rejection> {
@@ -230,50 +228,50 @@ export class ClusterAdministration implements Administration {
     if (outcome.kind === 'undecided') {
       const { mayFollow, reason } = outcome;
       const then = mayFollow
-        ? 'It may still happen: look at the status before you try again'
-        : 'Nothing has changed: try again';
+        ? 'It may still take effect, so check the status before you try again'
+        : 'Nothing has changed; try again';
       const recovery = clusterRecoveryAdvice(this.#deps.layout.map, this.#deps.storeOf);
       const rejection = rejected(
         'unreachable',
-        `the change was not decided, because ${reason}. ${recovery ?? then}`,
+        `the cluster could not agree on the change because ${reason}. ${recovery ?? then}`,
       );
       return mayFollow ? { ...rejection, mayFollow } : rejection;
     }
     if (outcome.isOwn) return { kind: 'decided', map: outcome.map };
-    return rejected('state', 'another change was decided first: look at the status, and plan again');
+    return rejected('state', 'another change was decided first; check the status and plan again');
   }
 
-  /** A member with an earlier release would continue to serve by its configuration file. */
+  /** Checks that all members support the new map. An earlier release would keep using its configuration file. */
   #membersProblem(draft: MapDraft): Rejection | undefined {
     const { change } = draft;
     const { layout, handshakeOf, identity } = this.#deps;
     const { map, self } = layout;
     const members = membersOf(map).map(({ id }) => id);
     if (!members.includes(self.id))
-      return rejected('state', `${self.id} is no member any more: ask another node`);
+      return rejected('state', `${self.id} is no longer a member; send the request to another node`);
     const needed = members.filter((id) => id !== self.id && !change?.without?.includes(id));
     for (const id of needed) {
       const handshake = handshakeOf(id);
       const format = formatOfMap(draft);
       if (handshake !== undefined && newestFormatOf(handshake) < format) {
-        const what = format === 2 ? 'cluster maps' : 'such changes';
-        const reason = `${id} runs ${handshake.softwareVersion}, which does not know ${what}: upgrade it first`;
+        const what = format === 2 ? 'cluster maps' : 'this kind of change';
+        const reason = `${id} runs ${handshake.softwareVersion}, which does not support ${what}; upgrade it first`;
         return rejected('state', reason);
       }
-      // It may run a release that could not come back afterwards.
+      // A member that is down may run a release that would be unable to rejoin.
       if (handshake === undefined && (map.number === 1 || format > identity.format)) {
-        const reason = `${id} is not up, and the first change of this kind needs every member: start it, or replace it as a lost one`;
+        const reason = `${id} is down, and the first change of this kind requires every member; start it, or replace it and declare it lost`;
         return rejected('state', reason);
       }
     }
     if (map.number > 1 || needed.length + 1 >= quorumOf(members.length)) return undefined;
     return rejected(
       'state',
-      `the first change needs more than half of the ${members.length} members: start the others`,
+      `the first change requires a majority of the ${members.length} members; start the members that are down`,
     );
   }
 
-  /** The request, completed with what the new nodes say about themselves. */
+  /** Completes the request with the addresses, zones and weights that the new nodes reported. */
   #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
@@ -282,10 +280,10 @@ export class ClusterAdministration implements Administration {
       const isMember = members.some(({ id }) => id === missing);
       const done = replace.find(([old, by]) => by === missing && !members.some(({ id }) => id === old));
       if (isMember && done !== undefined)
-        return rejected('request', `${missing} has replaced ${done[0]} already: there is nothing to do`);
+        return rejected('request', `${missing} has already replaced ${done[0]}; there is nothing to do`);
       const reason = isMember
-        ? `${missing} is a member already: start the new node under another id`
-        : `${missing} does not wait to be added${whoWaits([...waiting.keys()])}: start it with --join and the address of a member`;
+        ? `${missing} is already a member; start the new node with another ID`
+        : `${missing} is not waiting to be added${whoWaits([...waiting.keys()])}; start it with --join and the address of a member`;
       return rejected('request', reason);
     }
     const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
@@ -298,26 +296,23 @@ export class ClusterAdministration implements Administration {
     );
   }
 
-  /** Why one of these nodes is not lost. */
+  /** Returns a rejection if any of these nodes is up. */
   #alive(lost: readonly NodeId[]): Rejection | undefined {
     const { layout, handshakeOf } = this.#deps;
     const alive = lost.find((node) => node === layout.self.id || handshakeOf(node) !== undefined);
     if (alive === undefined) return undefined;
     return rejected(
       'state',
-      `${alive} is up, so it is not lost. Is the name right? A node that is up hands over what it holds: leave out --lost`,
+      `${alive} is up, so it cannot be declared lost. Check the name, or omit --lost so that the node transfers its data`,
     );
   }
 }
 
-/**
- * The map's entry for a node that waits. Everything else that the node reports, such as its free disk space, would change the
- * plan's id.
- */
+/** Keeps only the fields that belong in the map. Others, such as free disk space, would change the plan's ID. */
 function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight }: MapMember): MapMember {
   return { id, host, clientPort, peerPort, httpPort, zone, weight };
 }
 
 function whoWaits(nodes: readonly NodeId[]): string {
-  return nodes.length === 0 ? '' : ` (${nodes.join(', ')} ${nodes.length === 1 ? 'does' : 'do'})`;
+  return nodes.length === 0 ? '' : ` (${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'})`;
 }

@@ -6,7 +6,7 @@ import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
 import type { DecidedMap, RecoveredCluster, Rejection } from './administration.ts';
 
-/** Members that have map 2. */
+/** Starts a cluster at map 2. */
 async function start(ids: string): Promise<ReconfiguringCluster> {
   const cluster = await ReconfiguringCluster.of(ids);
   expect(await addBucket(cluster, 'n1', 'first')).toMatchObject({ kind: 'decided' });
@@ -34,7 +34,7 @@ function setUp(cluster: ReconfiguringCluster, ids: string, isUp: boolean): void 
   for (const id of ids.split(' ')) cluster.member(id).isUp = isUp;
 }
 
-test('a survivor recovers the cluster, and a lost node that comes back finds its store lost', async () => {
+test('a survivor recovers the cluster, and a returning node learns that its store is lost', async () => {
   const cluster = await start('n1 n2 n3');
   setUp(cluster, 'n1 n2', false);
   expect(await addBucket(cluster, 'n3', 'second')).toMatchObject({ cause: 'unreachable' });
@@ -51,7 +51,7 @@ test('a survivor recovers the cluster, and a lost node that comes back finds its
   expect(cluster.member('n1').layout.map.lost).toEqual(lost);
 });
 
-test('what is no case for a recovery is refused, and the refusal says what to do', async () => {
+test('rejects an invalid or unnecessary recovery with advice', async () => {
   const cluster = await start('n1 n2 n3 n4');
   const rejection = async (lost: string, confirm?: string): Promise<string> => {
     const outcome = await recover(cluster, 'n4', lost, confirm);
@@ -62,38 +62,38 @@ test('what is no case for a recovery is refused, and the refusal says what to do
   setUp(cluster, 'n1', false);
   expect(await rejection('n1')).toContain('kindred cluster plan --replace n1=<new node> --lost n1');
   setUp(cluster, 'n2', false);
-  expect(await rejection('n1 n9')).toBe('n9 is no member: members are n1, n2, n3, n4');
-  expect(await rejection('n1 n4')).toContain('n4 is the node that you ask');
+  expect(await rejection('n1 n9')).toBe('n9 is not a member; the members are n1, n2, n3, n4');
+  expect(await rejection('n1 n4')).toContain('n4 is serving this request');
   expect(await rejection('n1 n3')).toContain('n3 is up');
-  expect(await rejection('n1')).toBe('n2 cannot be reached: start it, or name it with --lost as well');
+  expect(await rejection('n1')).toBe('n2 is unreachable; start it, or add it to --lost');
   cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 3 };
   expect(await rejection('n1 n2')).toContain(
-    'n3 runs 0.1.0, which cannot recover a cluster: upgrade it first',
+    'n3 runs 0.1.0, which does not support recovery; upgrade it first',
   );
 });
 
-test('a node that answers is not lost, although nothing was heard of it lately', async () => {
+test('a node that responds to a probe cannot be declared lost, even if it appears to be down', async () => {
   const cluster = await start('n1 n2 n3');
   setUp(cluster, 'n1 n2', false);
   cluster.member('n2').responses = true;
   expect(await recover(cluster, 'n3', 'n1 n2')).toMatchObject({
-    reason: 'n2 is up, so it is not lost: leave it out, or stop it first',
+    reason: 'n2 is up, so it cannot be declared lost; leave it out, or stop it first',
   });
   expect(cluster.member('n3').layout.version).toBe(2);
 });
 
-test('a node that was removed recovers nothing', async () => {
+test('a removed node cannot run a recovery', async () => {
   const cluster = await start('n1 n2 n3 n4');
   const { administration } = cluster.member('n4').reconfiguration;
   const plan = await administration.plan({ remove: [nodeId('n4')] });
   await cluster.outcomeOf(administration.apply(plan.kind === 'planned' ? plan.id : ''));
   await cluster.pass(10_000);
   expect(await recover(cluster, 'n4', '')).toMatchObject({
-    reason: 'n4 is no member any more: ask another node',
+    reason: 'n4 is no longer a member; send the request to another node',
   });
 });
 
-test('deciders that have lost only their disks need nobody to be given up', async () => {
+test('recovers without lost nodes if the voters have lost only their disks', async () => {
   const cluster = await start('n1 n2 n3');
   await cluster.start('n1');
   await cluster.start('n2');
@@ -103,7 +103,7 @@ test('deciders that have lost only their disks need nobody to be given up', asyn
   expect(await addBucket(cluster, 'n1', 'second')).toMatchObject({ kind: 'decided' });
 });
 
-test('two operators who recover the cluster at the same time get one map', async () => {
+test('two concurrent recoveries produce the same map', async () => {
   const cluster = await start('n1 n2 n3 n4 n5');
   setUp(cluster, 'n1 n2 n3', false);
   const outcomes = await Promise.all(['n4', 'n5'].map((at) => recover(cluster, at, 'n1 n2 n3')));
@@ -111,13 +111,13 @@ test('two operators who recover the cluster at the same time get one map', async
   expect(cluster.member('n4').layout.map).toEqual(cluster.member('n5').layout.map);
 });
 
-test('a recovery that was not completed stops no ordinary change, and the next one has another number', async () => {
+test('an unfinished recovery does not block ordinary changes, and the next recovery uses another version', async () => {
   const cluster = await start('n1 n2 n3 n4 n5');
   setUp(cluster, 'n1 n2 n3', false);
   failAtAccept(cluster, 'n5');
   expect(await recover(cluster, 'n4', 'n1 n2 n3')).toMatchObject({
     cause: 'unreachable',
-    reason: expect.stringContaining('n5 refused: the disk is full. It may still happen'),
+    reason: expect.stringContaining('n5 rejected the request: the disk is full. It may still take effect'),
   });
   setUp(cluster, 'n1 n2 n3', true);
   expect(await addBucket(cluster, 'n4', 'second')).toMatchObject({ map: { number: 3 } });
@@ -125,7 +125,7 @@ test('a recovery that was not completed stops no ordinary change, and the next o
   expect(await recover(cluster, 'n4', 'n1 n2 n3 n5')).toMatchObject({ map: { number: 4_000_000 } });
 });
 
-test('a recovery undoes no map that the deciders have made while it waited for a vote', async () => {
+test('a recovery does not undo a map that the voters chose while it was waiting for a vote', async () => {
   const cluster = await start('n1 n2 n3 n4 n5');
   setUp(cluster, 'n1 n2 n3', false);
   const { calls } = cluster.member('n5').reconfiguration;
@@ -149,26 +149,26 @@ test('a recovery undoes no map that the deciders have made while it waited for a
   slow.resolve();
   expect(await cluster.outcomeOf(recovering)).toMatchObject({
     kind: 'refused',
-    reason: expect.stringContaining('another change was decided meanwhile'),
+    reason: expect.stringContaining('another change was decided first'),
   });
   await cluster.pass(5_000);
   expect(['n1', 'n4', 'n5'].map((id) => cluster.member(id).layout.version)).toEqual([3, 3, 3]);
 });
 
-test('nobody agrees to a recovery that was begun with a node which lives', async () => {
+test('voters reject an earlier recovery that declares a live node lost', async () => {
   const cluster = await start('n1 n2 n3 n4 n5');
   setUp(cluster, 'n1 n2 n3', false);
   failAtAccept(cluster, 'n5');
   await recover(cluster, 'n4', 'n1 n2 n3');
   setUp(cluster, 'n1', true);
   setUp(cluster, 'n5', false);
-  // n4 has accepted the first one, which may have been decided.
+  // n4 has accepted the first recovery, which may have been chosen.
   expect(await recover(cluster, 'n4', 'n2 n3 n5')).toMatchObject({
-    reason: expect.stringContaining('n1 is up, and a recovery declares it lost: stop it first'),
+    reason: expect.stringContaining('n1 is up, but the recovery declares it lost; stop it first'),
   });
 });
 
-/** The member promises to accept a map, and cannot do so any more. */
+/** Makes a member grant promises but fail to accept a map. */
 function failAtAccept(cluster: ReconfiguringCluster, id: string): void {
   const { calls } = cluster.member(id).reconfiguration;
   const { voteOnMap } = calls;
@@ -180,7 +180,7 @@ function failAtAccept(cluster: ReconfiguringCluster, id: string): void {
   });
 }
 
-test('a change goes on when the only node was lost while it was being replaced', async () => {
+test('a change continues if the only node is lost while it is being replaced', async () => {
   const cluster = await ReconfiguringCluster.of('n1');
   await cluster.join('n2');
   const { administration } = cluster.member('n1').reconfiguration;

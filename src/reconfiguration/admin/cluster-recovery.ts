@@ -1,7 +1,4 @@
-/**
- * Recovers the cluster after most of its deciders were lost for good: see `Administration.recover`. It has the survivors agree on
- * a map that names new deciders (core/layout/recovered-map.ts).
- */
+/** Implements `Administration.recover`: the survivors agree on a map with new voters (core/cluster-map/recovered-map.ts). */
 
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
@@ -18,16 +15,16 @@ import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } fr
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
   readonly next: Pick<NextMap, 'decide' | 'tell'>;
-  /** The greeting of another member's present process. `undefined`: it is not up. */
+  /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;
   readonly fetcher: Pick<MapFetcher, 'responds'>;
-  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
   readonly storeOf: (node: NodeId) => number | undefined;
-  /** The replica ID of the last known store of a member, even if the member is down. */
+  /** Returns the replica ID of a member's last known store, even if the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;
 }
 
-/** A release that knows this storage format can vote on such a map. */
+/** Releases that support this storage format can vote on a recovery. */
 const knownSinceFormat = 4;
 
 export async function recoverCluster(
@@ -39,27 +36,26 @@ export async function recoverCluster(
   if (confirm !== clusterId)
     return rejected(
       'request',
-      `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`,
+      `this cluster is ${clusterId}; to confirm the recovery, add --confirm ${clusterId}`,
     );
   const problem = await levelSurvivors(deps, lost);
   if (problem !== undefined) return problem;
   const forgetful = forgetfulVoters(deps, layout.map, lost);
   const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
   const outcome = await next.decide(draft, lost);
-  // An earlier attempt, or that of another operator, may have succeeded instead.
+  // An earlier attempt, or another operator's, may have succeeded instead.
   const map = outcome.kind === 'decided' ? outcome.map : layout.map;
   if (map.number === draft.number && map.lost.join() === draft.lost.join())
     return { kind: 'recovered', map, left: copiesLeft(map, lost, layout.hash64) };
   if (outcome.kind === 'decided')
-    return rejected('state', 'another change was decided first: look at the status');
-  const then = outcome.mayFollow ? 'It may still happen' : 'Nothing has changed';
+    return rejected('state', 'another change was decided first; check the status');
+  const then = outcome.mayFollow ? 'It may still take effect' : 'Nothing has changed';
   return rejected(
     'unreachable',
-    `the cluster was not recovered, because ${outcome.reason}. ${then}: try again`,
+    `the cluster was not recovered because ${outcome.reason}. ${then}; try again`,
   );
 }
 
-/** The replica IDs of the last known stores of these members. */
 export function lastStoresOf(
   { layout, lastStoreOf }: RecoveryDependencies,
   nodes: readonly NodeId[],
@@ -68,7 +64,7 @@ export function lastStoresOf(
   return nodes.flatMap((id) => lastStoreOf(id) ?? deciders.find(({ node }) => node === id)?.store ?? []);
 }
 
-/** Brings all members that are not lost to the newest map that any of them knows. Resolves with what prevents a recovery. */
+/** Brings all survivors to the newest map that any of them has. Returns a rejection if the recovery can't proceed. */
 async function levelSurvivors(
   deps: RecoveryDependencies,
   lost: readonly NodeId[],
@@ -78,12 +74,12 @@ async function levelSurvivors(
     const { map } = layout;
     const problem = lostProblem(deps, map, lost);
     if (problem !== undefined) return problem;
-    // If most owners of some linearizable keys have forgotten them, an operator has to accept that.
+    // Recovery is also needed if most replicas of some linearizable keys have lost their stores.
     const isForgotten = forgetfulVoters(deps, map, lost).length > 1;
     if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
-    // A recovery cannot be taken back, and this node may only have lost its connections a moment ago.
+    // Probe the lost nodes, because a recovery is irreversible and this node may have only just lost its connections.
     const responding = await Promise.all(lost.map((node) => deps.fetcher.responds(node)));
     const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);
@@ -91,15 +87,15 @@ async function levelSurvivors(
       .map(({ id }) => id)
       .filter((id) => !lost.includes(id));
     const level = [layout.self.id, ...(await next.tell(map, survivors))];
-    // One of them knew a newer map, which may have other members.
+    // A survivor had a newer map, which may have different members.
     if (layout.map !== map) continue;
     const behind = survivors.find((id) => !level.includes(id));
     if (behind === undefined) return undefined;
-    return rejected('unreachable', `${behind} does not answer at this moment: try again`);
+    return rejected('unreachable', `${behind} is not responding; try again`);
   }
 }
 
-/** Why these members are not lost, as far as this node knows. */
+/** Returns a rejection if these nodes can't be declared lost. */
 function lostProblem(
   { layout: { self }, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
@@ -107,24 +103,24 @@ function lostProblem(
 ): Rejection | undefined {
   const members = membersOf(map).map(({ id }) => id);
   if (!members.includes(self.id))
-    return rejected('state', `${self.id} is no member any more: ask another node`);
+    return rejected('state', `${self.id} is no longer a member; send the request to another node`);
   const stranger = lost.find((id) => !members.includes(id));
   if (stranger !== undefined)
-    return rejected('request', `${stranger} is no member: members are ${members.join(', ')}`);
+    return rejected('request', `${stranger} is not a member; the members are ${members.join(', ')}`);
   if (lost.includes(self.id))
     return rejected(
       'request',
-      `${self.id} is the node that you ask, so it is not lost: name only the others`,
+      `${self.id} is serving this request, so it cannot be declared lost; list only the other nodes`,
     );
   const alive = lost.find((id) => handshakeOf(id) !== undefined);
   return alive && notLost(alive);
 }
 
 function notLost(node: NodeId): Rejection {
-  return rejected('state', `${node} is up, so it is not lost: leave it out, or stop it first`);
+  return rejected('state', `${node} is up, so it cannot be declared lost; leave it out, or stop it first`);
 }
 
-/** Why one of the others cannot vote. */
+/** Returns a rejection if a survivor can't vote. */
 function survivorsProblem(
   { layout: { self }, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
@@ -134,19 +130,19 @@ function survivorsProblem(
     if (id === self.id || lost.includes(id)) continue;
     const handshake = handshakeOf(id);
     if (handshake === undefined)
-      return rejected('state', `${id} cannot be reached: start it, or name it with --lost as well`);
+      return rejected('state', `${id} is unreachable; start it, or add it to --lost`);
     if (newestFormatOf(handshake) < knownSinceFormat) {
       const { softwareVersion } = handshake;
       return rejected(
         'state',
-        `${id} runs ${softwareVersion}, which cannot recover a cluster: upgrade it first`,
+        `${id} runs ${softwareVersion}, which does not support recovery; upgrade it first`,
       );
     }
   }
   return undefined;
 }
 
-/** Whether enough deciders are up with the stores that they had. */
+/** Returns true if enough voters are up and still have their original stores. */
 function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: readonly NodeId[]): boolean {
   const { voters, needed } = electorateOf(map, lost);
   const able = voters.filter(({ node, store }) => {
@@ -156,7 +152,7 @@ function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: rea
   return able.length >= needed;
 }
 
-/** Survivors whose present stores are not those that vote for them on linearizable keys. */
+/** Returns the survivors that no longer have their voting store for linearizable keys. */
 function forgetfulVoters(
   { storeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,
@@ -174,5 +170,5 @@ function adviceFor(lost: readonly NodeId[]): string {
   const why = 'enough members are up to agree on changes, so there is nothing to recover';
   if (lost.length === 0) return why;
   const replaced = lost.map((id) => `--replace ${id}=<new node>`).join(' ');
-  return `${why}. To replace what is lost: kindred cluster plan ${replaced} --lost ${lost.join()}`;
+  return `${why}. To replace the lost nodes, run: kindred cluster plan ${replaced} --lost ${lost.join()}`;
 }

@@ -1,4 +1,4 @@
-/** Remembers the last change that this node has seen, and how long it took. */
+/** Tracks the state and duration of the latest membership change that this node has seen. */
 
 import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
@@ -9,7 +9,7 @@ import type { ObservedChange } from './administration.ts';
 export class ChangeObserver {
   readonly #layout: Pick<ClusterLayout, 'map'>;
   readonly #clock: Clock;
-  /** `before` says who owned the keys before the change. */
+  /** `before` is the arrangement from before the change. */
   #running: { readonly begunMs: number; readonly before: Arrangement } | undefined;
   #ended: ObservedChange | undefined;
 

@@ -1,6 +1,6 @@
 /**
- * Plans that may be applied. A plan has a short id that depends only on its content and on the map for which it was made. Members
- * tell each other their newest plans, so an operator can apply a plan on another member than the one that made it.
+ * Holds plans until they are applied. A plan's ID depends only on its content and the map that it was made for. Members gossip
+ * their latest plans, so an operator can create a plan on one member and apply it on another.
  */
 
 import type { ChangeRequest } from '../../core/cluster-map/change-plan.ts';
@@ -19,11 +19,10 @@ export interface KnownPlan {
   readonly request: ChangeRequest;
 }
 
-/** The gossip entry with the newest plan of a member. */
+/** The gossip key for a member's latest plan. */
 const planEntry = 'plan';
-/** An operator compares a few plans, not hundreds. */
 const plansMax = 32;
-/** The maximum size of an entry of gossip, in UTF-8. Only this member knows a larger plan. */
+/** The size limit of a gossip entry, in UTF-8 bytes. A larger plan is known only to the member that created it. */
 const publishedBytesMax = 4_000;
 
 export class PlannedChanges {
@@ -55,7 +54,7 @@ export class PlannedChanges {
     )) {
       const plan = parse(text);
       if (plan?.id !== id) continue;
-      // Whatever a member publishes, an id stands for one content only.
+      // Verify the ID against the content instead of trusting the peer.
       if (this.#idOf({ number: plan.mapNumber, clusterId }, plan.request) === id) return plan;
     }
     return undefined;

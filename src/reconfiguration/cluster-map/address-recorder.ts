@@ -15,11 +15,11 @@ export interface AddressRecorderDependencies {
   readonly env: Pick<Env, 'clock'>;
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'member' | 'isMember'>;
   readonly next: Pick<NextMap, 'decide'>;
-  /** The handshake of another member's current process. `undefined`: it is not up. */
+  /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;
 }
 
-/** The pause after a proposal that found no quorum. */
+/** The delay after a proposal that failed to reach a quorum. */
 const retryMs = 3_000;
 
 export class AddressRecorder {
@@ -30,13 +30,13 @@ export class AddressRecorder {
     this.#deps = dependencies;
   }
 
-  /** Proposes a map if a member is up at another address than the map says. Rejects if this node's disk fails. */
+  /** Proposes a new map if a live member's address differs from the one in the map. Rejects if this node's disk fails. */
   async record(): Promise<void> {
     const { layout, next, handshakeOf, env } = this.#deps;
     const { map, self } = layout;
     // Map 1 is the configuration file, and a second map would make the cluster ignore that file.
     if (map.number === 1 || !layout.isMember(self.id) || env.clock.monotonicMs() < this.#notBeforeMs) return;
-    // Only the first member that is able to do so proposes, so that members with different views do not undo each other's maps.
+    // Only the first eligible member proposes, so that members with different views don't undo each other's maps.
     if (layout.others.some(({ id }) => id < self.id && handshakeOf(id)?.address !== undefined)) return;
     const moved = mapAt(map, ({ id }) =>
       id === self.id || handshakeOf(id) !== undefined ? layout.member(id) : undefined,

@@ -21,7 +21,7 @@ export interface MapFetcherDependencies {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'openedAtMark'>;
   readonly peers: MemberLinks;
   readonly keeper: Pick<MapKeeper, 'take'>;
-  /** The replica ID of the last known store of a member, even if the member is down. */
+  /** Returns the replica ID of a member's last known store, even if the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;
   readonly onError: (error: unknown) => void;
 }
@@ -50,7 +50,7 @@ export class MapFetcher {
     return this.#learn(node, () => this.#fetch(node, fetchTimeoutMs));
   }
 
-  /** Whether a member responds right now, on a new connection if there is none. */
+  /** Returns true if a member responds right now. Opens a new connection if necessary. */
   async responds(node: NodeId): Promise<boolean> {
     return (await this.#fetch(node, probeTimeoutMs)) !== undefined;
   }
@@ -92,8 +92,8 @@ export class MapFetcher {
   }
 
   /**
-   * Requests the map as a node that wants to join does, and then closes the stream. Members respond to that even if they reject
-   * this node's handshake, which they do if it has missed a map that no longer names it.
+   * Requests the map over a temporary join stream. Members respond to that even if they reject this node's handshake, as they do
+   * after it has been removed by a map that it missed.
    */
   #fetchAsJoiner(stream: FrameStream, timeoutMs: number): Promise<ClusterMap | undefined> {
     const { self, map } = this.#deps.layout;

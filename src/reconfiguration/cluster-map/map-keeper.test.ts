@@ -12,7 +12,7 @@ const context = { node: 'n2', placedBy: 0, deadlineMs: 0 };
 
 let layout: ClusterLayout;
 let keeper: MapKeeper;
-/** Maps on their way to the disk, oldest first. */
+/** The pending map writes, oldest first. */
 let writes: { readonly text: string; readonly stored: () => void; readonly failed: (error: Error) => void }[];
 let raised: number[];
 let prepared: number[];
@@ -52,7 +52,7 @@ const mapWith = (number: number, changes: Partial<ClusterMap> = {}): ClusterMap 
 });
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('no call is served between the writing of a map and its adoption, and the newest map wins', async () => {
+test('pauses requests while a map is being stored, and adopts the newest map', async () => {
   const first = keeper.take(mapWith(2));
   await tick();
   expect([layout.serving, layout.version]).toEqual([0, 1]);
@@ -68,13 +68,13 @@ test('no call is served between the writing of a map and its adoption, and the n
   expect(layout.version).toBe(4);
 });
 
-test('what may not be here under the map that is taken is dropped first, and no call is served meanwhile', async () => {
+test('drops obsolete data before storing a map, with requests paused', async () => {
   const dropped: [number, number][] = [];
   const identity = { ...keeperIdentity, saveClusterMap: async () => {} };
   const own = new MapKeeper({
     layout,
     identity,
-    // A newer map comes while this one is prepared.
+    // A newer map arrives while this one is being prepared.
     prepare: async () => {
       await tick();
       void own.take(mapWith(3));
@@ -88,7 +88,7 @@ test('what may not be here under the map that is taken is dropped first, and no 
   expect(layout.serving).toBe(3);
 });
 
-test('a node whose disk fails serves nothing any more', async () => {
+test('stops serving requests if the disk fails', async () => {
   const taken = keeper.take(mapWith(2));
   await tick();
   writes[0]?.failed(new Error('disk full'));
@@ -96,7 +96,7 @@ test('a node whose disk fails serves nothing any more', async () => {
   expect(layout.serving).toBe(0);
 });
 
-test('a peer may tell a newer map of this cluster, and nothing else', async () => {
+test('accepts only newer maps of the same cluster from peers', async () => {
   const { tellMap, voteOnMap } = keeper.calls();
   for (const map of ['', '{}', encodeMap(mapWith(2, { clusterId: 'green' }))]) {
     const reply = await tellMap({ map }, context);
@@ -109,10 +109,12 @@ test('a peer may tell a newer map of this cluster, and nothing else', async () =
   await tick();
   writes[0]?.stored();
   expect(await told).toEqual({ $case: 'toldMap', value: { map: encodeMap(mapWith(2)) } });
-  await expect(keeper.take(mapWith(2, { lost: [1] }))).rejects.toThrow('two cluster maps with number 2');
+  await expect(keeper.take(mapWith(2, { lost: [1] }))).rejects.toThrow(
+    'two different cluster maps have version 2',
+  );
 });
 
-test('what a map takes long for begins with the vote on it', async () => {
+test('starts preparing for a map when it is proposed', async () => {
   const vote = { number: 2, ballot: 1, map: '' };
   await keeper.calls().voteOnMap(vote, context);
   expect(prepared).toEqual([]);

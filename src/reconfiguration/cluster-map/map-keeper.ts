@@ -1,8 +1,8 @@
 /**
- * Takes newer cluster maps: stores each one, and then makes the node serve by it. Also answers questions of peers about maps.
+ * Stores and adopts new cluster maps, and serves peers' requests about maps.
  *
- * The node serves no calls from the moment when a map is queued for the disk until it is stored. So in the log, everything that
- * was accepted under the old map comes before the new map. No crash can take the node back to an older map than it has served by.
+ * The node serves no requests while a map is being stored. Every write accepted under the old map therefore precedes the new map in
+ * the log, and a crash never takes the node back to a map older than one it has used.
  */
 
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
@@ -20,19 +20,18 @@ export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'store
     IdentityStore,
     'replicaId' | 'format' | 'mapVotes' | 'saveMapVotes' | 'saveClusterMap'
   >;
-  /** Does what may take long, before calls are held. Also called for a map that is only voted on. */
+  /** Does slow preparation before requests are paused. Also called for a map that is only proposed. */
   readonly prepare: (map: ClusterMap) => Promise<void> | void;
-  /** Drops what must not be here when the node serves by this map. No call is served meanwhile. Rejects with EngineError. */
+  /** Drops data that must not exist under this map. Requests are paused while it runs. Rejects with EngineError. */
   readonly dropObsolete: (map: ClusterMap) => Promise<void>;
-  /** The format of the store was raised. From now on greetings have to mention it. */
+  /** Called when the storage format is raised, so that handshakes can announce it. */
   readonly onFormatRaised: (format: number) => void;
 }
 
 export class MapKeeper {
-  /** This node's votes, and the ballots that it may use. */
   readonly voter: MapVoter;
   readonly #deps: MapKeeperDependencies;
-  /** The newest map that is known here. It may not be stored yet. */
+  /** The newest known map, which may not be stored yet. */
   #newest: ClusterMap;
   #taking: Promise<void> | undefined;
   #format: number;
@@ -46,14 +45,15 @@ export class MapKeeper {
   }
 
   /**
-   * Resolves when the node serves by this map or a newer one. Rejects if the disk fails, and then no call is served any more.
-   * Passing a map of another cluster is a bug of the caller.
+   * Resolves when the node has adopted this map or a newer one. If the disk fails, it rejects and requests stay paused. The map
+   * must belong to this cluster.
    */
   async take(map: ClusterMap): Promise<void> {
     const { number } = map;
-    if (!this.#isOfThisCluster(map)) throw new Error(`map ${number} is of cluster ${map.clusterId}`);
+    if (!this.#isOfThisCluster(map))
+      throw new Error(`map ${number} belongs to another cluster, ${map.clusterId}`);
     if (number > 1 && number === this.#newest.number && encodeMap(map) !== encodeMap(this.#newest)) {
-      throw new Error(`there are two cluster maps with number ${number}`);
+      throw new Error(`two different cluster maps have version ${number}`);
     }
     if (number > this.#newest.number) this.#newest = map;
     while (this.#deps.layout.map.number < number) {
@@ -64,14 +64,17 @@ export class MapKeeper {
     }
   }
 
-  /** For peers. */
+  /** Returns the handlers for peer requests. */
   calls(): Required<Pick<PeerCallHandlers, 'tellMap' | 'voteOnMap'>> {
     return {
       tellMap: async ({ map: text }) => {
         if (text !== '') {
           const map = decodeMap(text);
           if (map === undefined || !this.#isOfThisCluster(map)) {
-            return replicaError(ReplicaError_Kind.KIND_INVALID, 'this is no map of the cluster');
+            return replicaError(
+              ReplicaError_Kind.KIND_INVALID,
+              'the map is invalid or belongs to another cluster',
+            );
           }
           await this.take(map);
         }
@@ -80,7 +83,10 @@ export class MapKeeper {
       voteOnMap: async (call) => {
         const proposed = call.map === '' ? undefined : decodeMap(call.map);
         if (call.map !== '' && proposed?.number !== call.number) {
-          return replicaError(ReplicaError_Kind.KIND_INVALID, `this is no cluster map ${call.number}`);
+          return replicaError(
+            ReplicaError_Kind.KIND_INVALID,
+            `the proposal is not a valid cluster map with version ${call.number}`,
+          );
         }
         const objection = proposed && this.voter.objectionTo(proposed);
         if (objection !== undefined) return replicaError(ReplicaError_Kind.KIND_INVALID, objection);
@@ -92,12 +98,12 @@ export class MapKeeper {
     };
   }
 
-  /** Prepares early, because when others serve by the map, calls wait for this node. */
+  /** Prepares for a proposed map in advance, because requests will wait for this node once its peers adopt the map. */
   async #prepareEarly(map: ClusterMap): Promise<void> {
     try {
       await this.#deps.prepare(map);
     } catch {
-      // It fails again if the map is decided, and then somebody waits for it.
+      // If the map is chosen, `take` runs the preparation again and reports the error.
     }
   }
 
@@ -110,7 +116,7 @@ export class MapKeeper {
     const { layout, identity, prepare, dropObsolete } = this.#deps;
     await prepare(this.#newest);
     const map = this.#newest;
-    // This and the queueing of the map are one synchronous step. A call that came in between would be accepted after the map.
+    // Pause requests before the map is queued. Otherwise a write under the old map could be stored after the new one.
     layout.holdCalls(map.number);
     await dropObsolete(map);
     await identity.saveClusterMap(encodeMap(map), formatOfMap(map));

@@ -1,4 +1,4 @@
-/** Has the next cluster map decided. It asks the deciders of the present map for their votes, with one ballot after another. */
+/** Runs Paxos among the current map's voters to choose the next cluster map. */
 
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { BallotCount } from '../../core/cluster-map/paxos/ballot-count.ts';
@@ -11,12 +11,11 @@ import type { RequestFailure, RequestOutcome } from '../../peer-link/peer-reques
 import { type AskMember, memberTimeoutMs } from '../member-calls.ts';
 import type { MapVoter } from './map-voter.ts';
 
-/** The map that was decided need not be the one that was proposed. */
+/** The chosen map may differ from the proposed one. */
 export type ProposalOutcome =
   | { readonly kind: 'decided'; readonly map: ClusterMap }
   /**
-   * `reason`: who is missing, and why. `mayFollow`: somebody has accepted the map, or may have, so a later proposal of any member
-   * can still lead to it.
+   * `reason` lists the missing votes. `mayFollow` means that a voter may have accepted the map, so it may still be chosen later.
    */
   | { readonly kind: 'undecided'; readonly reason: string; readonly mayFollow: boolean };
 
@@ -26,13 +25,11 @@ export interface MapProposalDependencies {
   readonly voter: Pick<MapVoter, 'newBallot'>;
 }
 
-/** Two proposers may sometimes outbid each other. Each pause has a new random length. */
+/** Competing proposers can preempt each other, so ballots are retried after a random delay. */
 const ballotsMax = 8;
 const pauseMsMax = 300;
 
-/**
- * Proposes a map to follow `present`, by which this node serves. `electorate`: who decides. Rejects if this node's disk fails.
- */
+/** Proposes `next` as the successor of this node's current map, `present`. Rejects if this node's disk fails. */
 export async function proposeMap(
   deps: MapProposalDependencies,
   present: ClusterMap,
@@ -51,36 +48,35 @@ export async function proposeMap(
     const map = await round.run();
     if (map !== undefined) return { kind: 'decided', map };
     mayFollow ||= round.asksFor === text;
-    // Nobody else is proposing, so another ballot would end in the same way.
+    // There is no competing proposer, so another ballot would fail in the same way.
     if (round.heard <= ballot) return { kind: 'undecided', reason: round.problems, mayFollow };
     heard = round.heard;
     await sleep(timers, random.fraction() * pauseMsMax);
   }
-  return { kind: 'undecided', reason: 'other members propose changes, too', mayFollow };
+  return { kind: 'undecided', reason: 'other members are proposing changes at the same time', mayFollow };
 }
 
 interface BallotDependencies {
   readonly ask: AskMember;
   readonly present: ClusterMap;
-  /** The number of the map that is voted on. */
+  /** The map version being voted on. */
   readonly number: number;
   readonly electorate: Electorate;
   readonly count: BallotCount;
 }
 
-/** One ballot, from the first question to its end. */
+/** Runs both Paxos phases for one ballot. */
 class BallotRound {
   readonly #deps: BallotDependencies;
-  /** The greatest ballot that any voter has promised. */
+  /** The highest ballot that any voter has promised. */
   heard = 0;
-  /** For each voter, why its vote is missing. */
   readonly #problems = new Map<NodeId, string>();
 
   constructor(dependencies: BallotDependencies) {
     this.#deps = dependencies;
   }
 
-  /** A text for people: why votes are missing. */
+  /** A human-readable explanation of the missing votes. */
   get problems(): string {
     return [...this.#problems].map(([node, problem]) => `${node} ${problem}`).join(', ');
   }
@@ -91,7 +87,7 @@ class BallotRound {
     return step.kind === 'prepare' ? undefined : step.map;
   }
 
-  /** The decided map, or `undefined` if this ballot has decided none. */
+  /** Returns the chosen map, or `undefined` if this ballot failed. */
   async run(): Promise<ClusterMap | undefined> {
     for (const kind of ['prepare', 'accept'] as const) {
       if (this.#deps.count.step.kind !== kind) return undefined;
@@ -102,7 +98,7 @@ class BallotRound {
     return step.kind === 'decided' ? mapOf(step.map) : undefined;
   }
 
-  /** Ends as soon as enough voters have agreed. Resolves with a newer map if a voter has one. */
+  /** Resolves as soon as enough voters agree or all have responded. Returns a newer map if a voter has one. */
   #askAll(kind: 'prepare' | 'accept'): Promise<ClusterMap | undefined> {
     return new Promise((resolve, reject) => {
       let open = this.#deps.electorate.voters.length;
@@ -115,14 +111,14 @@ class BallotRound {
     });
   }
 
-  /** Asks one voter the present question. Resolves with the voter's map if that is newer than the present one. */
+  /** Sends the current phase's request to one voter. Returns the voter's map if it is newer than `present`. */
   async #ask(voter: Voter): Promise<ClusterMap | undefined> {
     const { ask, present, number } = this.#deps;
     const { step, ballot } = this.#deps.count;
     const call = { number, ballot, map: step.kind === 'prepare' ? '' : step.map };
     let response = await ask(voter.node, 'voteOnMap', call);
     if (response.kind === 'reply' && isBehind(response.value) && present.number > 1) {
-      // The voter may have missed the present map.
+      // The voter may have missed the current map.
       await ask(voter.node, 'tellMap', { map: encodeMap(present) });
       response = await ask(voter.node, 'voteOnMap', call);
     }
@@ -144,9 +140,9 @@ class BallotRound {
     this.heard = Math.max(this.heard, promised);
     this.#problems.delete(node);
     if (store !== undefined && voting !== store) {
-      this.#problems.set(node, 'has another data store than when it became a decider');
+      this.#problems.set(node, 'has a different store than when it became a voter');
     } else if (!granted) {
-      this.#problems.set(node, promised === 0 ? 'has another map' : 'votes on another proposal');
+      this.#problems.set(node, promised === 0 ? 'has a different map' : 'is voting on another proposal');
     } else if (asked === 'prepare') {
       const before = acceptedBallot === 0 ? undefined : { ballot: acceptedBallot, map: accepted };
       this.#deps.count.promised(node, voting, before);
@@ -156,21 +152,21 @@ class BallotRound {
   }
 }
 
-/** Why a voter didn't vote, as the end of a sentence that begins with its name. */
+/** Describes why a voter didn't vote. The result is appended to the voter's name. */
 function problemOf(failure: RequestFailure): string {
-  if (failure.kind === 'error') return `refused: ${failure.error.message}`;
+  if (failure.kind === 'error') return `rejected the request: ${failure.error.message}`;
   return failure.kind === 'timed-out'
-    ? `did not answer within ${memberTimeoutMs / 1_000} s`
-    : 'cannot be reached';
+    ? `did not respond within ${memberTimeoutMs / 1_000} s`
+    : 'is unreachable';
 }
 
-/** A node that may not vote, or has an older map, has promised nothing. */
+/** Detects the empty response of a node that has an older map or may not vote. */
 function isBehind({ granted, promised, map }: MapVote): boolean {
   return !granted && promised === 0 && map === '';
 }
 
 function mapOf(text: string): ClusterMap {
   const map = decodeMap(text);
-  if (map === undefined) throw new Error('a decider has voted for what is no cluster map');
+  if (map === undefined) throw new Error('a voter returned an invalid cluster map');
   return map;
 }

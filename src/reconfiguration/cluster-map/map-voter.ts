@@ -1,6 +1,6 @@
 /**
- * This node's votes on the next cluster map, and on a map that recovers the cluster (core/layout/recovered-map.ts). A vote leaves
- * the node only when it is on stable storage. A node that forgot a vote could help to decide two maps with the same number.
+ * This node's votes on the next cluster map and on recoveries (core/cluster-map/recovered-map.ts). A vote is fsynced before it is
+ * sent, because a node that forgot a vote could help to choose two maps with the same version.
  */
 
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
@@ -25,16 +25,16 @@ import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 export interface MapVoterDependencies {
   readonly self: NodeId;
   readonly identity: Pick<IdentityStore, 'replicaId' | 'mapVotes' | 'saveMapVotes'>;
-  /** The newest map that this node has stored. */
+  /** Returns the newest map that this node has stored. */
   readonly map: () => ClusterMap;
-  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
   readonly storeOf: (node: NodeId) => number | undefined;
 }
 
 export class MapVoter {
   readonly #deps: MapVoterDependencies;
   #votes: readonly AcceptorState[];
-  /** Resolves when the present votes are stored. */
+  /** Resolves when the current votes are durable. */
   #stored: Promise<void> = Promise.resolve();
 
   constructor(dependencies: MapVoterDependencies) {
@@ -43,19 +43,19 @@ export class MapVoter {
     this.#votes = (mapVotes === undefined ? undefined : decodeVotes(mapVotes)) ?? [];
   }
 
-  /** The next map, if this node has accepted one. It may have been decided already. */
+  /** The next map, if this node has accepted one. It may already have been chosen. */
   get accepted(): ClusterMap | undefined {
     const { accepted } = votesOn(this.#deps.map().number + 1, this.#votes);
     return accepted && decodeMap(accepted.map);
   }
 
-  /** Why this node must not accept a map that recovers the cluster: a member that the map declares lost is alive. */
+  /** Returns a reason to reject a recovery map that declares a live member lost. */
   objectionTo(proposed: ClusterMap): string | undefined {
     const { storeOf, map } = this.#deps;
     if (proposed.number !== recoveredNumber(map().number)) return undefined;
     const alive = membersOf(proposed).find(({ id }) => proposed.lost.includes(storeOf(id) ?? 0));
     return (
-      alive && `${alive.id} is up, and a recovery declares it lost: stop it first, and name it with --lost`
+      alive && `${alive.id} is up, but the recovery declares it lost; stop it first, and list it with --lost`
     );
   }
 
@@ -66,7 +66,7 @@ export class MapVoter {
     const store = identity.replicaId;
     const rejection = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
     if (map.number >= number) return { ...rejection, map: encodeMap(map) };
-    // A node that is further behind cannot know who may vote. The proposer then sends the map and asks again.
+    // A node that is further behind doesn't know the voters. The proposer will send its map and retry.
     const isNext = number === map.number + 1 && mayVote(electorateOf(map), self, store);
     if (!isNext && number !== recoveredNumber(map.number)) return rejection;
     const before = votesOn(number, this.#votes);
@@ -84,9 +84,8 @@ export class MapVoter {
   }
 
   /**
-   * A ballot for the map with this number, which comes after `present`. It is greater than `heard` and than all ballots that were
-   * promised here. It is promised before it is used, so no later process uses it again. `undefined`: the node has another map by
-   * now, and there is nothing to vote on.
+   * Returns a ballot for version `number` that exceeds `heard` and every local promise. The node promises the ballot before using
+   * it, so it is never reused after a restart. Returns `undefined` if `present` is no longer the current map.
    */
   async newBallot(present: ClusterMap, number: number, heard: number): Promise<number | undefined> {
     const { self, identity, map } = this.#deps;

@@ -1,4 +1,4 @@
-/** Produces the next cluster map: names its deciders, has it decided, takes it and sends it to the members. */
+/** Produces the next cluster map: selects its voters, runs Paxos, adopts the result and distributes it. */
 
 import type { MapDraft } from '../../core/cluster-map/change-steps.ts';
 import {
@@ -23,18 +23,18 @@ export interface NextMapDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
   readonly ask: AskMember;
   readonly keeper: Pick<MapKeeper, 'voter' | 'take'>;
-  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
   readonly storeOf: (node: NodeId) => number | undefined;
 }
 
 export type NextMapOutcome =
-  /** `isOwn`: this is the map that was asked for. */
+  /** `isOwn` is true if the chosen map is the one that this node proposed. */
   | { readonly kind: 'decided'; readonly map: ClusterMap; readonly isOwn: boolean }
   | { readonly kind: 'undecided'; readonly reason: string; readonly mayFollow: boolean };
 
 const decidedMeanwhile: NextMapOutcome = {
   kind: 'undecided',
-  reason: 'another change was decided meanwhile',
+  reason: 'another change was decided first',
   mayFollow: false,
 };
 
@@ -46,9 +46,8 @@ export class NextMap {
   }
 
   /**
-   * Resolves when this node serves by the decided map, and so does every member that could be reached. `lost`: the map recovers
-   * the cluster, and all members except these decide about it. `level`: stores that may take the place of lost ones
-   * (voting-stores.ts).
+   * Resolves when this node and every reachable member have adopted the chosen map. Passing `lost` makes this a recovery, on which
+   * all other members vote. `level` lists the in-sync stores that may replace lost ones (voting-stores.ts).
    */
   async decide(
     draft: MapDraft,
@@ -75,15 +74,15 @@ export class NextMap {
     };
     const outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
     if (outcome.kind === 'undecided') return outcome;
-    // The deciders are alive after all, and this node has followed one of their maps, which the recovered map would undo. Without
-    // this node's vote nobody else can complete the recovery.
+    // The voters are alive after all, and the recovery would undo a map of theirs that this node has adopted. No other node can
+    // complete the recovery without this node's vote.
     if (lost !== undefined && layout.map !== present) return decidedMeanwhile;
     const { map } = outcome;
     const [were, now] = [idsOf(present), idsOf(map)];
-    // Sent before this node closes its links to these nodes. They end when they learn of the map.
+    // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
     await this.tell(map, without(were, now));
-    // All at the same time, because calls between the members wait until the last one serves by the map. Links to new members
-    // begin with the map.
+    // Notify all members at once, because requests between them wait until both sides have the map. Links to new members exist only
+    // after this node adopts it.
     await Promise.all([
       this.tell(
         map,
@@ -95,18 +94,15 @@ export class NextMap {
   }
 
   /**
-   * If this node has accepted a next map, this has it decided. Perhaps that happened before, but the proposer failed when only
-   * leaving members had learned of it. Those have ended, and the others would wait for them for ever.
+   * Finishes the vote on a map that this node has accepted. The map may have been chosen by a proposer that crashed after notifying
+   * only the departing members. Those members have exited, and the rest would wait for them forever.
    */
   async decideAccepted(): Promise<void> {
     const { accepted } = this.#deps.keeper.voter;
     if (accepted !== undefined) await this.decide(accepted);
   }
 
-  /**
-   * Whether a map should name other deciders, because one has lost its data store, or because there were too few candidates
-   * before.
-   */
+  /** True if the voters should change, because one has lost its store or more candidates have become available. */
   get needsDeciders(): boolean {
     const { map } = this.#deps.layout;
     const isReplaced = ({ node, store }: VoterEntry): boolean =>
@@ -115,7 +111,7 @@ export class NextMap {
     return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
   }
 
-  /** Whether a map should name other voters for linearizable keys. `level`: as in `decide`. */
+  /** Returns true if the voting stores for linearizable keys should change. See `decide` for `level`. */
   needsVoters(level: readonly number[] = []): boolean {
     const { map } = this.#deps.layout;
     return JSON.stringify(this.#votersOf(map, level)) !== JSON.stringify(map.voters);
@@ -125,7 +121,7 @@ export class NextMap {
     return votersOf(map, { storeOf: this.#deps.storeOf, isLevel: (store) => level.includes(store) });
   }
 
-  /** Sends a map to some members. Resolves with those that now serve by it or by a newer one. */
+  /** Sends a map to the given members and returns those that have adopted it or a newer one. */
   async tell(map: ClusterMap, nodes: Iterable<NodeId>): Promise<readonly NodeId[]> {
     const { layout, ask, keeper } = this.#deps;
     const text = encodeMap(map);
@@ -142,7 +138,7 @@ export class NextMap {
     return taken;
   }
 
-  /** `before`: the former deciders, which may be named again. */
+  /** `before` lists the previous voters, which may be chosen again. */
   #voterIdsOf(draft: MapDraft, before: readonly VoterEntry[]): readonly VoterEntry[] {
     const { present, change, lost } = draft;
     const { storeOf } = this.#deps;
@@ -151,7 +147,7 @@ export class NextMap {
       return chooseVoters({ members, before, storeOf, lost });
     };
     const chosen = chosenFrom(present.members);
-    // If no owner is up, a member that joins or leaves decides. Without deciders the change would never go on.
+    // If no current member is up, fall back to joining and leaving ones. Without voters, the change could never advance.
     return chosen.length > 0 ? chosen : chosenFrom(membersOf(draft));
   }
 }

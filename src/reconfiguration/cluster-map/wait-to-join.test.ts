@@ -18,7 +18,7 @@ const member = (id: string, peerPort: number): MapMember => ({
   weight: 1,
 });
 
-/** Member n1 of a cluster, on a free port. */
+/** Starts member n1 on a free port. */
 async function startMember() {
   const network = new GrpcNetwork({ env });
   const listeners: (() => void)[] = [];
@@ -58,7 +58,7 @@ function join(network: GrpcNetwork, port: number, more: Partial<WaitToJoinOption
   return { map, waitingFor };
 }
 
-test('a node waits until the map names it, and the members see it wait', async () => {
+test('a node waits until the map includes it, and members list it as waiting', async () => {
   const { network, waiting, layout, adopt, port } = await startMember();
   const joining = join(network, port);
   await expect.poll(() => waiting.list).toMatchObject([{ id: 'n4', peerPort: 999, diskFree: 5 }]);
@@ -69,7 +69,7 @@ test('a node waits until the map names it, and the members see it wait', async (
   await network.close();
 });
 
-test('a node whose name belongs to another member, or that wants another cluster, is told so', async () => {
+test('rejects a node whose name is taken or that expects another cluster', async () => {
   const { network, adopt, layout, port } = await startMember();
   await expect(join(network, port, { clusterId: 'other' }).map).rejects.toThrow(
     'the cluster is called "shop"',
@@ -78,17 +78,17 @@ test('a node whose name belongs to another member, or that wants another cluster
   await expect.poll(() => waitingFor).toEqual(['shop']);
   adopt([...layout.map.present.members, member('n4', 998)]);
   await expect(taken).rejects.toThrow(JoinError);
-  await expect(taken).rejects.toThrow('n4 is a member already, at 127.0.0.1:998');
+  await expect(taken).rejects.toThrow('n4 is already a member at 127.0.0.1:998');
   await network.close();
 });
 
-test('a node whose data are of another cluster is refused before anybody can add it', async () => {
+test('rejects a node with data from another cluster before it can be added', async () => {
   const { network, adopt, layout, port } = await startMember();
   const unfit = 'the directory holds other data';
   const rejected = join(network, port, { unfit });
   await expect(rejected.map).rejects.toThrow(new JoinError(unfit));
   expect(rejected.waitingFor).toEqual([]);
-  // A member has every reason to have data.
+  // An existing member is expected to have data.
   adopt([...layout.map.present.members, member('n4', 999)]);
   expect(await join(network, port, { unfit }).map).toEqual(layout.map);
   await network.close();

@@ -1,6 +1,6 @@
 /**
- * A node that is not a member yet. It asks the seeds for the cluster map, and waits together with all members until a map names
- * it. Then it starts as a member. The address of a seed is only a place to ask, so it may stay in the service file.
+ * Runs on a node that is not a member yet. The node fetches the cluster map from the seeds, registers with every member, and waits
+ * until a map includes it. Seeds are used only for discovery, so they can stay in the service file.
  */
 
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
@@ -9,12 +9,12 @@ import type { FrameStream, Network } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 import { identify } from '../../peer-link/identify.ts';
 
-/** Why the node cannot become a member as it is. */
+/** Thrown if the node can't join with its current configuration or data. */
 export class JoinError extends Error {
   override readonly name = 'JoinError';
 }
 
-/** The node was told to stop while it waited. */
+/** Thrown if the node is stopped while it is waiting. */
 export class JoinGivenUp extends Error {
   override readonly name = 'JoinGivenUp';
 }
@@ -26,15 +26,15 @@ export interface PeerAddress {
 
 export interface WaitToJoinOptions {
   readonly self: MapMember;
-  /** The peer ports of members. */
+  /** The peer addresses of existing members. */
   readonly seeds: readonly PeerAddress[];
-  /** The expected cluster. Default: any. */
+  /** The expected cluster ID. If omitted, any cluster is accepted. */
   readonly clusterId?: string;
   readonly softwareVersion: string;
   readonly diskFree: number;
-  /** Why the cluster must not add this node, if it is not a member yet. */
+  /** A reason that this node must not be added. It is ignored if the node is already a member. */
   readonly unfit?: string | undefined;
-  /** Called once when the cluster is found and does not name this node yet. */
+  /** Called once, if the first map received doesn't include this node. */
   readonly onWaiting: (map: ClusterMap) => void;
   /** Called once for every seed that cannot be reached. */
   readonly onUnreachable: (address: PeerAddress, reason: string) => void;
@@ -42,7 +42,7 @@ export interface WaitToJoinOptions {
 
 const redialMs = 1_000;
 
-/** Resolves with a map that names this node. Rejects with JoinError, or with JoinGivenUp when `givenUp` resolves. */
+/** Resolves with a map that includes this node. Rejects with JoinError, or with JoinGivenUp when `givenUp` resolves. */
 export async function waitToJoin(
   dependencies: { readonly env: Env; readonly network: Network },
   options: WaitToJoinOptions,
@@ -51,7 +51,7 @@ export async function waitToJoin(
   const waiting = new WaitToJoin(dependencies, options);
   try {
     const gone = givenUp.then(() => {
-      throw new JoinGivenUp('the node was stopped while it waited to be added');
+      throw new JoinGivenUp('the node was stopped while waiting to be added');
     });
     return await Promise.race([waiting.map, gone]);
   } finally {
@@ -124,7 +124,7 @@ class WaitToJoin {
         return;
       }
       if (isFirst) onWaiting(map);
-      // The node waits at every member, so that each of them can plan to add it.
+      // Register with every member, so that any of them can plan to add this node.
       for (const { host, peerPort } of members) this.#dial({ host, port: peerPort });
     } else if (member.host === self.host && member.peerPort === self.peerPort) this.#found.resolve(map);
     else if (isFirst) this.#takeOver(member, map);
@@ -132,7 +132,7 @@ class WaitToJoin {
     else if (this.#cancelProbe === undefined) this.#found.reject(nameTaken(member));
   }
 
-  /** The map names this node at another address. The node has moved, unless the member still responds there. */
+  /** Handles a map that lists this node at another address. The node has moved, unless another process still responds there. */
   #takeOver(member: MapMember, map: ClusterMap): void {
     const { network, env } = this.#deps;
     const address = { host: member.host, port: member.peerPort };
@@ -146,7 +146,7 @@ class WaitToJoin {
 
 function nameTaken({ id, host, peerPort }: MapMember): JoinError {
   return new JoinError(
-    `${id} is a member already, at ${host}:${peerPort}. To add a node, choose another --node. To move ${id} to this address, ` +
+    `${id} is already a member at ${host}:${peerPort}. To add a node, choose another --node. To move ${id} to this address, ` +
       'stop the other process first',
   );
 }

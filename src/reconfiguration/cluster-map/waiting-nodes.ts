@@ -1,4 +1,4 @@
-/** The nodes that wait to be added to the cluster, as far as this member knows. They get the cluster map, and nothing else. */
+/** Tracks the nodes that have registered with this member to join the cluster. They receive only the cluster map. */
 
 import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
@@ -7,7 +7,7 @@ import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface WaitingNode extends MapMember {
-  /** Free bytes on the disk of its data directory. 0: not known. */
+  /** The free bytes on the node's data disk, or 0 if unknown. */
   readonly diskFree: number;
   readonly softwareVersion: string;
 }
@@ -15,13 +15,12 @@ export interface WaitingNode extends MapMember {
 export interface WaitingNodesDependencies {
   readonly layout: {
     readonly map: ClusterMap;
-    /** See `ClusterLayout`. */
     readonly locatedMap?: ClusterMap;
     onChange(listener: () => void): void;
   };
 }
 
-/** More than anybody adds at once. */
+/** Far more nodes than an operator would add at once. */
 const waitingMax = 256;
 
 export class WaitingNodes implements BackgroundService {
@@ -35,14 +34,14 @@ export class WaitingNodes implements BackgroundService {
     });
   }
 
-  /** Sorted by id. If two nodes wait under the same name, the later one counts. */
+  /** The waiting nodes, sorted by ID. If two have the same ID, the later one wins. */
   get list(): readonly WaitingNode[] {
     const byId = new Map<string, WaitingNode>();
     for (const node of this.#waiting.values()) if (node !== undefined) byId.set(node.id, node);
     return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** Takes a `joining` stream that the network accepted. */
+  /** Handles an incoming `joining` stream. */
   accept(stream: FrameStream): void {
     if (this.#waiting.size >= waitingMax) {
       stream.close();
@@ -76,8 +75,8 @@ export class WaitingNodes implements BackgroundService {
   #rejectionOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {
     const { map } = this.#layout;
     if (clusterId !== '' && clusterId !== map.clusterId)
-      return `the cluster is called ${JSON.stringify(map.clusterId)}, and not ${JSON.stringify(clusterId)}`;
-    return id === '' || host === '' ? 'a node that waits has to say its name and its host' : undefined;
+      return `the cluster is called ${JSON.stringify(map.clusterId)}, not ${JSON.stringify(clusterId)}`;
+    return id === '' || host === '' ? 'a joining node must provide its name and host' : undefined;
   }
 
   #tellMap(stream: FrameStream): void {

@@ -1,6 +1,6 @@
 /**
- * Moves a change of members on, step by step. Every decider has a driver. The first decider that is up acts, and the others check
- * more rarely, in case the first cannot. Several may act at the same time, because only one map with each number is decided.
+ * Advances a membership change through its phases. Every voter runs a driver. The first available voter polls frequently, and the
+ * others poll less often as a fallback. Concurrent drivers are safe, because Paxos chooses only one map per version.
  */
 
 import { followedBy, nextStepOf } from '../../core/cluster-map/change-steps.ts';
@@ -21,12 +21,12 @@ export interface ChangeDriverDependencies extends AddressRecorderDependencies {
   readonly peers: Pick<MemberLinks, 'isUp'>;
   readonly next: NextMap;
   readonly ask: AskMember;
-  /** This node's disk has failed, or there is a bug. */
+  /** Called if this node's disk fails or there is a bug. */
   readonly onError: (error: unknown) => void;
 }
 
 const lookMs = 500;
-/** For each earlier decider that is up, a decider checks this much more rarely. */
+/** The extra polling delay for each available voter with a lower ID. */
 const fallbackMs = 5_000;
 
 export class ChangeDriver implements BackgroundService {
@@ -34,7 +34,7 @@ export class ChangeDriver implements BackgroundService {
   readonly #tasks: TaskGroup;
   readonly #reports: MemberReports;
   readonly #addresses: AddressRecorder;
-  /** Members that have a certain map, and the number of that map. */
+  /** The members that are known to have adopted map `number`. */
   #taken: { readonly number: number; readonly nodes: Set<NodeId> } = { number: 0, nodes: new Set() };
   #lookedMs: number;
 
@@ -66,7 +66,7 @@ export class ChangeDriver implements BackgroundService {
   async #lookIfDue(): Promise<void> {
     const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
-    // Map 1 names no deciders, and no change is under way. But linearizable keys need a map that names their voters.
+    // Map 1 has no voters and no change to drive, but linearizable keys need a map that names their voting stores.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
     if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;
@@ -95,12 +95,12 @@ export class ChangeDriver implements BackgroundService {
       return;
     }
     const step = nextStepOf(map, { reports: await reports.ask(map), awayMs: reports.awayMs });
-    // If the map is not decided now, the driver soon checks again.
+    // If the proposal fails, the next poll retries it.
     if (step.kind === 'due') await next.decide(step.map);
     else await next.decideAccepted();
   }
 
-  /** The stores that hold everything that the other owners of their linearizable keys hold. */
+  /** Returns the stores that are in sync with the other replicas of their linearizable keys. */
   async #levelStores(map: ClusterMap): Promise<readonly number[]> {
     const reports = await this.#reports.ask(map);
     return [...reports.values()]

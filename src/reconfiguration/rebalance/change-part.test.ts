@@ -10,7 +10,7 @@ import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './cha
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 
-/** Node `d` comes to a partition of `abc`, in place of `c`. `self` is the node under test. */
+/** Node `d` replaces `c` in a partition stored on `abc`. `self` is the node under test. */
 function partOf(self: string, replication = 3) {
   const env = new FakeEnv();
   const listeners: (() => void)[] = [];
@@ -90,7 +90,7 @@ function partOf(self: string, replication = 3) {
   };
 }
 
-test('a node that comes copies, then compares itself with the present owners, and again under both', async () => {
+test('a joining node copies, syncs with the current replicas, and syncs again in the joint phase', async () => {
   const node = partOf('d');
   expect(await node.adopt('copy')).toEqual([
     'raise floor',
@@ -108,14 +108,14 @@ test('a node that comes copies, then compares itself with the present owners, an
   expect(await node.adopt(undefined)).toEqual([]);
 });
 
-test('where a bucket gets another number of copies, a node that stays compares itself before both sets decide', async () => {
+test('if the replication factor changes, a remaining replica also syncs in the copy phase', async () => {
   const staying = partOf('a', ownerClass({ present: 3, other: 2 }, 'copy'));
   expect(await staying.adopt('copy')).toEqual(['compare b', 'compare c', 'flush']);
   const leaving = partOf('c', ownerClass({ present: 3, other: 2 }, 'copy'));
   expect(await leaving.adopt('copy')).toEqual(['flush']);
 });
 
-test('a node that stays compares itself under both, and one that goes under tidy', async () => {
+test('a remaining replica syncs in the joint phase, and a departing one in the cleanup phase', async () => {
   const staying = partOf('a');
   expect(await staying.adopt('copy')).toEqual(['flush']);
   expect(await staying.adopt('both')).toEqual(['compare b', 'compare c', 'flush']);
@@ -131,18 +131,21 @@ test('a node that stays compares itself under both, and one that goes under tidy
   ]);
 });
 
-test('a comparison that does not end well is made again, the others are not, and it is said who is waited for', async () => {
+test('retries only the failed exchange and reports which peer it is waiting for', async () => {
   const node = partOf('d');
-  node.ends.set('b', { kind: 'failed', message: 'it is away' });
+  node.ends.set('b', { kind: 'failed', message: 'peer is down' });
   await node.adopt('both');
-  expect(node.part.progress).toMatchObject({ done: false, waitsFor: 'a comparison with b: it is away' });
+  expect(node.part.progress).toMatchObject({
+    done: false,
+    waitsFor: 'anti-entropy with b did not complete: peer is down',
+  });
   expect(node.did.filter((what) => what === 'compare a')).toHaveLength(1);
   node.ends.clear();
   await node.settle();
   expect(node.part.progress).toMatchObject({ done: true, waitsFor: '' });
 });
 
-test('a plan that takes the place of another has only those partitions copied that it adds', async () => {
+test('a revised plan copies only the partitions that it adds', async () => {
   const node = partOf('d');
   await node.adopt('copy');
   node.partitions.push(6);
@@ -155,42 +158,42 @@ test('a plan that takes the place of another has only those partitions copied th
   expect((await node.adopt('copy'))[0]).toBe('copy 5');
 });
 
-test('copies that were dropped after a missed map are made again, under a new epoch floor', async () => {
+test('copies that were dropped after a missed map are redone under a new epoch floor', async () => {
   const node = partOf('d');
   await node.adopt('copy');
   await node.part.dropObsolete({} as ClusterMap);
   expect((await node.adopt('copy')).slice(0, 2)).toEqual(['raise floor', 'copy 5']);
 });
 
-test('a partition whose owners are all lost is copied from nobody', async () => {
+test('skips a partition whose replicas are all lost', async () => {
   const node = partOf('d');
   node.lost.push(...nodes('abc'));
   expect(await node.adopt('copy')).toEqual(['flush']);
   expect(node.part.progress.done).toBe(true);
 });
 
-test('nobody compares with a member that was declared lost', async () => {
+test('skips exchanges with a member that was declared lost', async () => {
   const node = partOf('d');
   node.lost.push(nodeId('b'));
   expect(await node.adopt('both')).toEqual(['compare a', 'compare c', 'flush']);
 });
 
-test('what was done under one map does not count under the next', async () => {
+test('work done under one map does not count under the next', async () => {
   const node = partOf('d');
   await node.adopt('both');
   expect(node.part.progress.done).toBe(true);
-  node.ends.set('a', { kind: 'failed', message: 'it is away' });
+  node.ends.set('a', { kind: 'failed', message: 'peer is down' });
   await node.adopt('both');
   expect(node.part.progress.done).toBe(false);
 });
 
-test('no step is done while the node keeps hints that must not stay, and it is said for whom they are', async () => {
+test('no phase finishes while affected hints remain, and the progress names their target', async () => {
   for (const step of ['copy', 'both', 'tidy'] as const) {
     const node = partOf('c');
     node.hints.for = nodeId('b');
-    // It owns the key until it has handed all over.
+    // The node keeps the key until it has transferred everything.
     expect(await node.adopt(step)).not.toContain('drop');
-    const waitsFor = 'handing over the hints that it keeps for b';
+    const waitsFor = 'replaying hints for b';
     expect(node.part.progress).toMatchObject({ done: false, waitsFor });
     node.hints.for = undefined;
     await node.settle();

@@ -1,14 +1,11 @@
 /**
- * What this node has to do in a change of owners, step by step. The other members ask about it (`readChange`), and the cluster
- * goes on to the next step when all have done their part.
- *
- * - `copy`: a next owner copies its partitions, and compares itself with the present owners once. Every member delivers the hints
- *   that it keeps for keys whose owners change.
- * - `both`: every next owner compares itself with every present one. Only comparisons that began under this same map count. Hints
- *   that arrived meanwhile are delivered, too.
- * - `tidy`: a former owner makes sure that every new owner has everything that it holds (late-writes.ts), and drops what it no
- *   longer owns. The change does not end before that. Otherwise an old value could stay behind and come back when the node owns
- *   the key again, after the others have forgotten that it was deleted.
+ * Performs this node's work in each phase of a membership change. The change advances when all members report that they are done.
+ * - Copy: a new replica copies its partitions and runs one anti-entropy exchange with the old replicas. Every member replays its
+ *   hints for the keys that are moving.
+ * - Joint: every new replica runs an exchange with every old replica. Only exchanges that started under the current map count. New
+ *   hints are replayed too.
+ * - Cleanup: a former replica transfers any remaining writes (late-writes.ts) and drops the data that it no longer owns. The change
+ *   waits for this, because a leftover value could reappear if the node regains the key after its tombstone is collected.
  */
 
 import {
@@ -36,7 +33,7 @@ import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';
 import type { UnownedRecords } from './unowned-records.ts';
 
-/** An anti-entropy exchange of all keys of one class that this node shares with a peer: see `WantedExchange`. */
+/** An anti-entropy exchange of all keys of one class that this node shares with a peer. See `WantedExchange`. */
 interface Exchange {
   readonly peer: NodeId;
   readonly replication: OwnerClass;
@@ -64,32 +61,31 @@ export interface ChangePartDependencies {
   readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
   readonly copyPartitions: CopyPartitions;
   readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
-  /** The epoch up to which this node's hints contain no write: see `SettledStore`. */
+  /** Returns the newest epoch that has no writes left in this node's hints. See `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
-  /** Whether this node's store may take the place of a lost one on linearizable keys. */
+  /** Returns true if this store is in sync and may replace a lost voting store for linearizable keys. */
   readonly isLevel: () => boolean;
 }
 
-/** What fails is tried again after this. */
 const retryMs = 250;
 
 const incompleteReasons = {
-  looked: 'some keys have to be repaired by other owners first',
-  'not-ready': 'trees are being read from the disk',
-  stopped: 'it was ended',
+  looked: 'some keys must first be repaired from other replicas',
+  'not-ready': 'Merkle trees are being rebuilt from disk',
+  stopped: 'it was interrupted',
 } as const;
 
 export class ChangePart implements BackgroundService {
   readonly #deps: ChangePartDependencies;
   readonly #tasks: TaskGroup;
-  /** The work under a new map waits until the work under the previous map has ended. */
+  /** Work for a new map waits until the work for the previous map has ended. */
   readonly #exclusive = new Semaphore(1);
   /** Aborted by the next map, or by `stop`. */
   #underMap = new AbortController();
   #plan: CopyPlan | undefined;
   #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
-  /** What earlier changes copied. */
+  /** The totals copied in earlier changes. */
   #before = { records: 0, bytes: 0 };
   /** The exchanges that have succeeded under the current map, as `ownerClass peer`. */
   #compared = new Set<string>();
@@ -104,7 +100,7 @@ export class ChangePart implements BackgroundService {
     layout.onChange(() => this.start());
   }
 
-  /** Begins what the current map asks for. */
+  /** Starts the work that the current map requires. */
   start(): void {
     const { step } = this.#deps.layout;
     this.#underMap.abort();
@@ -112,7 +108,7 @@ export class ChangePart implements BackgroundService {
     this.#compared = new Set();
     this.#waitsFor = '';
     if (step === undefined) this.#plan = undefined;
-    // The work begins later, because clients wait until all listeners of the map have returned.
+    // Defer the work, because client requests are paused until all map listeners return.
     else this.#attemptAfter(0, step, this.#underMap.signal);
   }
 
@@ -121,7 +117,7 @@ export class ChangePart implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Drops the data that this node must not have when it adopts `map`. No calls are served meanwhile. Rejects with EngineError. */
+  /** Drops data that must not exist under `map`. Requests are paused while it runs. Rejects with EngineError. */
   async dropObsolete(map: ClusterMap): Promise<void> {
     this.#underMap.abort();
     await this.#deps.droppedBuckets.prepare(map);
@@ -129,7 +125,7 @@ export class ChangePart implements BackgroundService {
     if (await this.#deps.unownedRecords.dropMissed(map)) this.#plan = undefined;
   }
 
-  /** Since the start of this process. */
+  /** The totals copied since this process started. */
   get copied(): { readonly records: number; readonly bytes: number } {
     const { records, bytes } = this.#counts;
     return { records: this.#before.records + records, bytes: this.#before.bytes + bytes };
@@ -157,7 +153,7 @@ export class ChangePart implements BackgroundService {
     return this.#deps.layout.map.change?.without ?? [];
   }
 
-  /** Retries until the step is done or `signal` is aborted. */
+  /** Retries until the phase is done or `signal` is aborted. */
   #attemptAfter(delayMs: number, step: ChangeStep, signal: AbortSignal): void {
     const attempt = async (): Promise<void> => {
       if (signal.aborted) return;
@@ -172,28 +168,28 @@ export class ChangePart implements BackgroundService {
     this.#tasks.after(delayMs, () => this.#exclusive.run(attempt));
   }
 
-  /** Returns whether this node has done its part of the step. */
+  /** Returns true if this node has finished its work for the phase. */
   async #work(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
     const { hints, unownedRecords, settledEpoch } = this.#deps;
     if (step === 'copy' && !(await this.#copy(signal))) return false;
     if (!(await this.#compareAll(step, signal))) return false;
     const target = await hints.waitsFor(signal);
     if (target !== undefined) {
-      this.#waitsFor = `handing over the hints that it keeps for ${target}`;
+      this.#waitsFor = `replaying hints for ${target}`;
       return false;
     }
     await this.#flush();
     if (signal.aborted) return false;
     if (step !== 'tidy') return true;
-    this.#waitsFor = 'dropping what it has handed over';
+    this.#waitsFor = 'dropping the data that it has transferred';
     await unownedRecords.drop(signal);
-    // An unsynced removal could be undone by a loss of power.
+    // A power failure could undo an unsynced removal.
     await this.#flush();
     this.#settledEpoch = await settledEpoch();
     return true;
   }
 
-  /** Returns whether all incoming partitions are copied. */
+  /** Returns true if all incoming partitions have been copied. */
   async #copy(signal: AbortSignal): Promise<boolean> {
     const { layout, store, copyPartitions } = this.#deps;
     const self = layout.self.id;
@@ -218,7 +214,7 @@ export class ChangePart implements BackgroundService {
     return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent }, signal);
   }
 
-  /** Returns whether all exchanges of the step have succeeded. Those that already have under this map aren't repeated. */
+  /** Returns true if all of the phase's exchanges have succeeded. Skips those that already succeeded under this map. */
   async #compareAll(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
     const { layout, antiEntropy, lateWrites } = this.#deps;
     const self = layout.self.id;
@@ -234,15 +230,15 @@ export class ChangePart implements BackgroundService {
       for (const peer of peers) {
         const name = `${ownerClass} ${peer}`;
         if (this.#compared.has(name)) continue;
-        this.#waitsFor = `a comparison with ${peer}`;
+        this.#waitsFor = `running anti-entropy with ${peer}`;
         const keys = handsOver ? this.#lateKeysFor(peer, ownerClass) : undefined;
         const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys });
-        // For example, a record is corrupt here, and the other replicas may know more about it.
+        // Fall back to a full exchange. For example, a local record may be corrupt and need repair from other replicas.
         if (end.kind === 'looked') lateWrites.forget();
         if (signal.aborted) return false;
         if (end.kind === 'equal') this.#compared.add(name);
         else {
-          this.#waitsFor = `a comparison with ${peer}: ${end.kind === 'failed' ? end.message : incompleteReasons[end.kind]}`;
+          this.#waitsFor = `anti-entropy with ${peer} did not complete: ${end.kind === 'failed' ? end.message : incompleteReasons[end.kind]}`;
           isComplete = false;
         }
       }
@@ -250,7 +246,7 @@ export class ChangePart implements BackgroundService {
     return isComplete;
   }
 
-  /** The keys that a peer may lack in the partitions that this node transfers to it, or `undefined` if it may lack any key. */
+  /** Returns the keys that a peer may lack in the partitions being transferred to it, or `undefined` if it may lack any key. */
   #lateKeysFor(peer: NodeId, ownerClass: OwnerClass): readonly Uint8Array[] | undefined {
     const { layout, lateWrites } = this.#deps;
     return lateWrites.keysFor(peer)?.filter((recordKey) => {

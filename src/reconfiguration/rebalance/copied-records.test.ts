@@ -10,14 +10,14 @@ const hash64 = await loadHash64();
 const { partitions } = twoMembers;
 const names = Array.from({ length: 400 }, (_, at) => `key-${at}`);
 
-/** A next owner, and a former one with some hundred records in a few partitions. */
+/** Opens a new replica and an old one that has a few hundred records in a few partitions. */
 async function opened() {
   const [former, next] = await Promise.all([
     ComparableReplica.open('a', twoMembers),
     ComparableReplica.open('b', twoMembers),
   ]);
   for (const name of names) await former.write(name, 'copied');
-  /** How many of the copied records were merged with what there was. */
+  /** The number of copied records that needed a merge. */
   let merged = 0;
   const dependencies: CopiedRecordsDependencies = {
     layout: { partitions, ownerClassOf: () => next.trees.replications[0] as OwnerClass },
@@ -44,25 +44,25 @@ async function opened() {
   return { former, next, copy, mergedSoFar: () => merged };
 }
 
-/** Reads the partitions again: what was kept must be what the disk holds. */
+/** Checks that the Merkle trees match a rebuild from disk. */
 async function expectRightTrees({ trees }: ComparableReplica): Promise<void> {
   for (let partition = 0; partition < partitions; partition++) await trees.rebuild(partition as PartitionId);
   expect(trees.progress.repaired).toBe(0);
 }
 
-test('an empty node stores what it copies as it comes', async () => {
+test('an empty node stores copied records without merging', async () => {
   const { former, next, copy, mergedSoFar } = await opened();
   await copy();
   expect(await next.contents()).toEqual(await former.contents());
   expect(mergedSoFar()).toBe(0);
   await expectRightTrees(next);
-  // All of it again, as after a failure.
+  // Copy everything again, as after a failure.
   await copy();
   expect(mergedSoFar()).toBe(names.length);
   expect(await next.contents()).toEqual(await former.contents());
 });
 
-test('what clients write before and meanwhile is merged with what comes', async () => {
+test('merges copied records with earlier and concurrent client writes', async () => {
   const { former, next, copy, mergedSoFar } = await opened();
   const written = new Map<string, Uint8Array>();
   const writeOne = async (): Promise<void> => {

@@ -1,9 +1,7 @@
 /**
- * Stores the records that this node copies because it will own them. It has nothing yet for nearly all keys, so their records are
- * stored as they came, without reading the disk.
- *
- * Clients write to a partition while it is copied, so the Merkle trees tell which keys are new. Copied records come in ascending
- * order of their keys. As long as a leaf counts only copied records, the next key under it is new.
+ * Stores the records of an incoming partition. Nearly all keys are new to this node, so their records are stored as is, without a
+ * disk read. Clients may write to the partition during the copy, so the Merkle trees are used to identify new keys. Records arrive
+ * in key order, so if a leaf contains only copied records, the next key under it must be new.
  */
 
 import { allocateBytes } from '../../core/byte-slab.ts';
@@ -18,13 +16,11 @@ import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 export interface CopiedRecordsDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;
   readonly keyHash64: Hash64;
-  /** See `ReplicaTrees`. */
   readonly trees: {
     readonly replications: readonly number[];
     treesOf(partition: PartitionId): readonly PartitionTree[] | undefined;
     rebuild(partition: PartitionId): Promise<void>;
   };
-  /** See `PlacedRecords`. */
   readonly records: {
     queueNew(recordKey: Uint8Array, record: Uint8Array): Promise<void> | undefined;
     queueMerge(
@@ -37,11 +33,11 @@ export interface CopiedRecordsDependencies {
 
 const mergeOptions = { sync: false, restoreCorrupt: true, unread: true } as const;
 
-/** The records of one partition that one owner sends, in order. */
+/** Receives one partition's records from one source, in key order. */
 export class CopiedRecords {
   readonly #deps: CopiedRecordsDependencies;
   readonly #partition: PartitionId;
-  /** For each tree of the partition, the leaves as they were after the last copied record. */
+  /** For each tree, the leaves that it would have if it contained only the copied records. */
   readonly #copied = new Map<PartitionTree, PartitionTree>();
   #last: Uint8Array | undefined;
 
@@ -50,12 +46,12 @@ export class CopiedRecords {
     this.#partition = partition;
   }
 
-  /** Resolves when the records are stored, unsynced. Rejects with EngineError, or with MalformedError for an invalid record. */
+  /** Resolves when the records are stored, without an fsync. Rejects with EngineError, or MalformedError for an invalid record. */
   async store(entries: readonly { readonly key: Uint8Array; readonly record: Uint8Array }[]): Promise<void> {
-    /** All records of a batch have the same promise. */
+    /** All records in a batch share one promise. */
     const stored = new Set<Promise<unknown> | undefined>();
     for (const { key, record } of entries) {
-      // Copied, because the key may be kept longer than the message in which it came.
+      // Copy the key, because it may outlive the message.
       const recordKey = allocateBytes(key.length);
       recordKey.set(key);
       stored.add(this.#queue(recordKey, record));
@@ -63,7 +59,7 @@ export class CopiedRecords {
     await Promise.all(stored);
   }
 
-  /** Checks the trees and queues the record in one piece. Resolves when the record is stored. */
+  /** Checks the trees and queues the record in one synchronous step. Resolves when the record is stored. */
   #queue(recordKey: Uint8Array, record: Uint8Array): Promise<unknown> | undefined {
     const { layout, keyHash64, records } = this.#deps;
     const isNext = this.#last === undefined || compareBytes(this.#last, recordKey) < 0;
@@ -81,7 +77,7 @@ export class CopiedRecords {
     return stored;
   }
 
-  /** The tree that counts the key, or `undefined` if that tree doesn't count all records at the moment. */
+  /** Returns the key's Merkle tree, or `undefined` if that tree is currently incomplete. */
   #treeOf(recordKey: Uint8Array): PartitionTree | undefined {
     const { layout, trees } = this.#deps;
     const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));

@@ -5,7 +5,7 @@ import { CopyPace } from './copy-pace.ts';
 const recordsPerTurn = 128;
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** The records that are copied in each of some seconds, while clients cause so many calls. A turn takes a millisecond at least. */
+/** Returns the records copied per second under the given client load. Each event-loop iteration takes at least 1 ms. */
 async function copiedBeside(callsPerSecond: readonly number[], isUrgent: boolean): Promise<number[]> {
   const env = new FakeEnv();
   const peers = { clientCallsServed: 0 };
@@ -35,18 +35,18 @@ async function copiedBeside(callsPerSecond: readonly number[], isUrgent: boolean
 test.each([
   [true, 22_000],
   [false, 7_000],
-])('beside clients the rate is steady (urgent: %s)', async (isUrgent, rate) => {
+])('copies at a steady rate while clients are active (urgent: %s)', async (isUrgent, rate) => {
   const [, second = 0] = await copiedBeside([500, 500], isUrgent);
   expect(Math.abs(second - rate)).toBeLessThanOrEqual(2 * recordsPerTurn);
 });
 
-test('without clients nothing waits, and that leaves no debt for when they come back', async () => {
+test('copies at full speed without clients, and accrues no debt for when they return', async () => {
   const [, idle, , busy = 0] = await copiedBeside([10, 10, 500, 500], false);
   expect(idle).toBe(1_000 * recordsPerTurn);
   expect(Math.abs(busy - 7_000)).toBeLessThanOrEqual(2 * recordsPerTurn);
 });
 
-test('a stop ends a long wait at once', async () => {
+test('an abort interrupts a long wait', async () => {
   const env = new FakeEnv();
   const stop = new AbortController();
   const pace = new CopyPace(

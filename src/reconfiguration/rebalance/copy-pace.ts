@@ -1,6 +1,6 @@
 /**
- * The pace of copying while clients use the cluster. The background throttle slows work down only when the event loop runs late,
- * and by then clients wait. So a node that sees clients copies at a steady rate.
+ * Limits copying to a steady rate while clients are active. The background throttle is not enough, because it reacts only to
+ * event-loop lag, and by then clients are already waiting.
  */
 
 import type { CopyRequest } from '../../core/cluster-map/copy-sources.ts';
@@ -15,17 +15,17 @@ export interface CopyPaceDependencies {
   readonly keysPerSecond: number;
 }
 
-/** Records a second in units of `keysPerSecond`. With the default, a million records reach a new node in 45 s. */
+/** The urgent copy rate, as a multiple of `keysPerSecond`. By default, a new node receives a million records in 45 s. */
 const urgentFactor = 2.2;
-/** When a node leaves, all others copy at the same time, and each of them gets only a part. */
+/** The normal rate is lower, because when a node leaves, all others copy at once and each needs only a share. */
 const usualFactor = 0.7;
-/** With fewer calls a second the cluster counts as idle. Nodes make some for themselves, such as asking how far a change is. */
+/** Below this request rate, the cluster counts as idle. It allows for internal requests such as progress polls. */
 const callsPerSecondIdle = 50;
-/** Calls are counted for at least this long. */
+/** The minimum window for measuring the request rate. */
 const sampleMs = 250;
 /**
- * Records that all workers together store in one event-loop iteration. More would delay clients. The node would take that for
- * load, and slow the copy down to the minimum.
+ * The limit on records stored per event-loop iteration, across all workers. More would cause lag, which would delay clients and
+ * throttle the copy to its minimum rate.
  */
 const recordsPerTick = 128;
 
@@ -34,7 +34,7 @@ export class CopyPace {
   readonly #limiter: RateLimiter;
   readonly #signal: AbortSignal;
   #sample: { readonly atMs: number; readonly calls: number };
-  /** True until calls have been counted for the first time. */
+  /** Assumed true until the first measurement. */
   #hasClients = true;
   #budget = 0;
   #refilling: Promise<void> | undefined;
@@ -51,7 +51,7 @@ export class CopyPace {
     this.#sample = { atMs: env.clock.monotonicMs(), calls: peers.clientCallsServed };
   }
 
-  /** Waits until records may be stored, and returns how many of the `wanted` ones. It may return 0 after an abort. */
+  /** Waits for budget and returns how many of the `wanted` records may be stored. May return 0 after an abort. */
   async take(wanted: number): Promise<number> {
     while (this.#budget === 0 && !this.#signal.aborted) {
       this.#refilling ??= this.#refill();

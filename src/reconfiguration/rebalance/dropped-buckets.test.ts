@@ -11,7 +11,7 @@ type Listener = (map: ClusterMap, before: ClusterMap) => void;
 const mapOf = (number: number, deleted?: readonly DeletedBucket[]): ClusterMap =>
   ({ number, ...(deleted && { deleted }) }) as ClusterMap;
 
-/** A node that holds so many records of deleted buckets. */
+/** Creates a node with `held` records of deleted buckets. */
 function nodeWith(held: number) {
   const env = new FakeEnv();
   const listeners: Listener[] = [];
@@ -60,13 +60,13 @@ function nodeWith(held: number) {
   return { buckets, node, adopt, pass };
 }
 
-test('a node has dropped a bucket when nothing is left after the last write that could leave a hint', async () => {
+test('reports a bucket as dropped only after the last write that could create a hint', async () => {
   const { buckets, node, adopt, pass } = nodeWith(3);
   buckets.start();
   expect(buckets.upTo).toBe(4);
   adopt(mapOf(5, [{ name: 'sessions', by: 5, isGone: false }]));
   await pass(2_000);
-  // At once, to free the disk.
+  // The records are dropped immediately to free disk space.
   expect([node.held, node.dropped, buckets.upTo]).toEqual([0, ['sessions'], 0]);
   await pass(11_000);
   node.held = 1;
@@ -79,7 +79,7 @@ test('a node has dropped a bucket when nothing is left after the last write that
   await buckets.stop();
 });
 
-test('a store that comes from before a deletion drops the keys before it follows the newer map', async () => {
+test('a store that missed a deletion drops the keys before adopting the newer map', async () => {
   const { buckets, node } = nodeWith(3);
   await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));
   expect([node.held, node.dropped]).toEqual([0, ['sessions']]);
@@ -88,7 +88,7 @@ test('a store that comes from before a deletion drops the keys before it follows
   expect(node.dropped).toEqual([]);
 });
 
-test('a node that is stopped while it drops them does not follow the newer map before all have gone', async () => {
+test('a shutdown does not let the node adopt the newer map before all keys are dropped', async () => {
   const { buckets, node } = nodeWith(3);
   await buckets.stop();
   await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));

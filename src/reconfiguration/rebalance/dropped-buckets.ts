@@ -1,6 +1,6 @@
 /**
- * Drops what this node holds of deleted buckets: records, and hints for other members. The cluster frees the name of a bucket
- * when all members have reported that they hold nothing of it (core/layout/deleted-buckets.ts).
+ * Drops this node's records and hints for deleted buckets. The cluster releases a bucket's name once all members report that they
+ * have done so (core/cluster-map/deleted-buckets.ts).
  */
 
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
@@ -21,19 +21,17 @@ export interface DroppedBucketsDependencies {
   readonly log: Logger;
   readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'onChange'>;
   readonly store: Pick<DataStore, 'records' | 'hints' | 'flush'>;
-  /** See `Replica`. */
   readonly replica: {
     remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
     removeCorrupt(place: RecordPlace): boolean;
   };
   readonly throttle: Throttle;
-  /** Writes that began before a bucket was deleted may still leave hints for this long. */
+  /** How long writes that started before a bucket's deletion can still create hints. */
   readonly writesEndMs: number;
 }
 
 type RecordPlace = { readonly recordKey: Uint8Array; readonly partition: PartitionId };
 
-/** If something failed or is left, the next attempt begins after this. */
 const retryMs = 500;
 const keysPerSlice = 256;
 const hintsPerPage = 256;
@@ -42,7 +40,7 @@ export class DroppedBuckets implements BackgroundService {
   readonly #deps: DroppedBucketsDependencies;
   readonly #tasks: TaskGroup;
   #droppedUpTo = 0;
-  /** Monotonic milliseconds when this node learned of the newest deletion. */
+  /** The monotonic time at which this node learned of the latest deletion. */
   #deletedMs: number;
   #isWorking = false;
 
@@ -66,15 +64,15 @@ export class DroppedBuckets implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** This node holds nothing of buckets that were deleted by maps up to this number. */
+  /** This node has dropped all buckets that were deleted by maps up to this version. */
   get upTo(): number {
     const { map } = this.#deps.layout;
     return hasNamesInUse(map) ? this.#droppedUpTo : map.number;
   }
 
   /**
-   * Called before this node follows a newer map. Drops the buckets whose deletion it has missed, because there may be new buckets
-   * with the same names. Nothing may be written meanwhile.
+   * Drops the buckets whose deletion this node missed, because their names may have been reused. Call it before adopting `map`,
+   * while writes are paused.
    */
   async prepare(map: ClusterMap): Promise<void> {
     const { layout } = this.#deps;
@@ -113,17 +111,17 @@ export class DroppedBuckets implements BackgroundService {
       this.#droppedUpTo = Math.max(...due.map(({ by }) => by));
   }
 
-  /** Durably drops the records and hints of these buckets, and returns their number. Rejects with EngineError. */
+  /** Durably drops these buckets' records and hints, and returns how many there were. Rejects with EngineError. */
   async #drop(names: readonly string[], signal?: AbortSignal): Promise<number> {
     const { store } = this.#deps;
-    // The last records and hints may still be on their way to the disk.
+    // Wait for pending records and hints to reach the disk.
     await store.flush();
     const dropped = (await this.#dropRecords(names, signal)) + (await this.#dropHints(names));
     await store.flush();
     return dropped;
   }
 
-  /** Records are deleted one by one, because there may be a new bucket with the same name, whose trees count the records. */
+  /** Deletes records one by one to keep the Merkle trees correct, because a new bucket with the same name may cover them. */
   async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
     const { layout, store, replica, throttle } = this.#deps;
     let dropped = 0;

@@ -37,7 +37,7 @@ const dependencies = {
 };
 const record = (key: string) => ({ partition: partitionId(1), recordKey: Buffer.from(key) });
 
-/** What is known after these maps, with a record written by each. */
+/** Applies the maps, writes one record under each, and returns the tracked keys. */
 function knownAfter(...maps: readonly ClusterMap[]): readonly string[] | undefined {
   const late = new LateWrites(dependencies);
   maps.forEach((map, at) => {
@@ -48,26 +48,26 @@ function knownAfter(...maps: readonly ClusterMap[]): readonly string[] | undefin
   return late.keysFor(n2)?.map((key) => Buffer.from(key).toString());
 }
 
-test('once the new owners have taken over, what was written while both decided is known', () => {
+test('in the cleanup phase, returns the keys written since the joint phase started', () => {
   expect(knownAfter(settled, copy, both, cleanUp)).toContain('written by map 3');
   expect(knownAfter(settled, copy, both, cleanUp)).not.toContain('written by map 2');
   expect(knownAfter(settled, copy, both, cleanUp, { ...settled, number: 5 })).toBeUndefined();
 });
 
-test('only what was written since the last comparisons began is known', () => {
+test('tracks only the keys written since the latest joint map', () => {
   const copyAgain = stepAfter(both, 'copy', old, next);
   const bothAgain = stepAfter(copyAgain, 'both', old, next);
   const known = knownAfter(copy, both, copyAgain, bothAgain, stepAfter(bothAgain, 'tidy', next, old));
   expect(known).toEqual(['written by map 5', 'written by map 6']);
 });
 
-test('nothing is known after a change that was taken back, after a missed map, and after a start', () => {
+test('requires a full exchange after an abort, a missed map or a restart', () => {
   expect(knownAfter(copy, both, decided(abortChange(both, none)))).toBeUndefined();
   expect(knownAfter(copy, both, { ...cleanUp, number: cleanUp.number + 4 })).toBeUndefined();
   expect(knownAfter(cleanUp)).toBeUndefined();
 });
 
-test('a member that has got another disk may lack anything', () => {
+test('requires a full exchange with a member that has a new disk', () => {
   let store: number | undefined = 7;
   const late = new LateWrites({ ...dependencies, exchanges: { lastStoreOf: () => store } });
   late.layoutChanged(both, copy);

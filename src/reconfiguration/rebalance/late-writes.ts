@@ -1,7 +1,7 @@
 /**
- * Remembers the records that this node has stored while old and new owners decided together. When it hands its partitions over
- * afterwards, the new owners can lack nothing else, because each of them has compared itself with this node under that map.
- * Comparing everything again would find every key that clients have written since, and would hardly end under load.
+ * Tracks the keys that this node writes from the start of the joint phase. In the cleanup phase, these are the only keys that a new
+ * replica can lack, because it completed an exchange with this node under the joint map. Another full exchange would find every key
+ * that clients have written since, and might never finish under load.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -14,40 +14,39 @@ type Change = Pick<ClusterMap, 'number' | 'present' | 'change'>;
 
 export interface LateWritesDependencies {
   readonly layout: Pick<ClusterLayout, 'leavingPartitions'>;
-  /** See `ExchangeLog`. */
   readonly exchanges: { lastStoreOf(node: NodeId): number | undefined };
 }
 
 interface Known {
   readonly leaving: ReadonlySet<PartitionId>;
-  /** The stores that the members had at that time. */
+  /** The members' replica IDs at the start of the joint phase. */
   readonly stores: ReadonlyMap<NodeId, number | undefined>;
   readonly names: Set<string>;
 }
 
-/** If there are more keys, a full comparison is faster. */
+/** Beyond this many keys, a full exchange is faster. */
 const keysMax = 200_000;
 
 export class LateWrites {
   readonly #deps: LateWritesDependencies;
-  /** `undefined`: some of the keys are not known. */
+  /** `undefined` if the set of keys is incomplete. */
   #known: Known | undefined;
 
   constructor(dependencies: LateWritesDependencies) {
     this.#deps = dependencies;
   }
 
-  /** Follows each new cluster map before anything is served by it. */
+  /** Must be called for each new cluster map, before any request is served under it. */
   layoutChanged(map: Change, before: Change): void {
     if (map.change?.step === 'both') {
-      // Each such map begins all comparisons again.
+      // Each joint map restarts all exchanges.
       const { layout, exchanges } = this.#deps;
       const stores = new Map(membersOf(map).map(({ id }) => [id, exchanges.lastStoreOf(id)]));
       this.#known = { leaving: layout.leavingPartitions, stores, names: new Set() };
     } else if (!haveNewOwnersTakenOver(map, before)) this.forget();
   }
 
-  /** Follows each change of a record. */
+  /** Must be called for each record change. */
   changed(place: { readonly partition: PartitionId; readonly recordKey: Uint8Array }): void {
     if (this.#known?.leaving.has(place.partition) !== true) return;
     const { names } = this.#known;
@@ -55,14 +54,14 @@ export class LateWrites {
     if (names.size > keysMax) this.forget();
   }
 
-  /** The remembered keys are not enough, so everything has to be compared. */
+  /** Discards the tracked keys, which forces a full exchange. */
   forget(): void {
     this.#known = undefined;
   }
 
   /**
-   * The keys whose records a member may lack, including keys of other members. `undefined`: it may lack any key, because this
-   * node has restarted since, or the member has another disk.
+   * Returns a superset of the keys that a member may lack. Returns `undefined` if it may lack any key, for example because this
+   * node has restarted or the member has a new disk.
    */
   keysFor(member: NodeId): readonly Uint8Array[] | undefined {
     if (this.#known === undefined) return undefined;
@@ -73,7 +72,7 @@ export class LateWrites {
   }
 }
 
-/** False if the change was taken back, or if a map was missed. */
+/** Returns false if the change was aborted or this node skipped a map. */
 function haveNewOwnersTakenOver(map: Change, before: Change): boolean {
   const isNext = map.number === before.number + 1;
   if (!isNext || map.change?.step !== 'tidy' || before.change?.step !== 'both') return false;

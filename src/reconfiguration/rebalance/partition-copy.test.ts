@@ -10,7 +10,7 @@ import { PartitionCopy, type PartitionCopyDependencies } from './partition-copy.
 const [n1, n2] = [nodeId('n1'), nodeId('n2')];
 const entriesPerResponse = 100;
 
-/** Owners that hold so many records of each partition, and this node, which counts what it merges in each turn of the event loop. */
+/** Simulates source replicas and a copying node that counts its merges per event-loop iteration. */
 class Copying {
   readonly stored = new Set<string>();
   readonly mergedInTurns: number[] = [0];
@@ -92,7 +92,7 @@ class Copying {
   }
 }
 
-test('all records of all partitions come, in as many answers as it takes', async () => {
+test('copies all records of all partitions across multiple responses', async () => {
   const copying = new Copying(50, 250);
   expect(await copying.run()).toBe(true);
   expect(copying.stored.size).toBe(12_500);
@@ -100,7 +100,7 @@ test('all records of all partitions come, in as many answers as it takes', async
   expect(copying.counts).toMatchObject({ partitionsDone: 50, records: 12_500 });
 });
 
-test('clients never wait for more than a few records, however many answers come at once', async () => {
+test('stores only a few records per event-loop iteration, even if many responses arrive at once', async () => {
   const copying = new Copying(50, 250);
   await copying.run();
   expect(Math.max(...copying.mergedInTurns)).toBeLessThanOrEqual(128);
@@ -109,17 +109,14 @@ test('clients never wait for more than a few records, however many answers come 
 test.each([
   ['a stop', (copying: Copying) => copying.stop.abort()],
   ['a newer map', (copying: Copying) => void copying.layout.newest++],
-])(
-  'records that wait for their turn are not stored after %s, and their partition stays missing',
-  async (_, end) => {
-    const copying = new Copying(10, 100);
-    expect(await copying.run(() => end(copying))).toBe(false);
-    expect(copying.stored.size).toBe(100);
-    expect(copying.missing.size).toBe(10);
-  },
-);
+])('discards waiting records after %s and leaves their partition missing', async (_, end) => {
+  const copying = new Copying(10, 100);
+  expect(await copying.run(() => end(copying))).toBe(false);
+  expect(copying.stored.size).toBe(100);
+  expect(copying.missing.size).toBe(10);
+});
 
-test('another owner takes the place of one that does not answer, and what none gives stays missing', async () => {
+test('falls back to another replica, and leaves a partition missing if none responds', async () => {
   const copying = new Copying(10, 5);
   copying.silent.add(n1);
   expect(await copying.run()).toBe(true);
@@ -129,7 +126,7 @@ test('another owner takes the place of one that does not answer, and what none g
   expect(without.missing.size).toBe(10);
 });
 
-test('a failure of the disk ends the copying', async () => {
+test('a disk failure ends the copy', async () => {
   const copying = new Copying(10, 5);
   await expect(
     copying.run(() => {

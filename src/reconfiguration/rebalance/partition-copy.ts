@@ -1,6 +1,6 @@
 /**
- * Copies the records of partitions that this node will own from their present owners. The copy does not have to be complete,
- * because comparisons follow. It only saves them from finding every key one by one.
+ * Copies incoming partitions from their current replicas. The copy may be incomplete, because anti-entropy follows. It is only an
+ * optimization that avoids repairing every key individually.
  */
 
 import { type CopyRequest, copySources } from '../../core/cluster-map/copy-sources.ts';
@@ -25,20 +25,17 @@ export interface PartitionCopyDependencies extends CopiedRecordsDependencies, Co
   readonly throttle: Throttle;
 }
 
-/** Returns whether all partitions are complete. A newer map ends the copy early. Rejects with EngineError. */
+/** Returns true if all partitions were copied. A newer map ends the copy early. Rejects with EngineError. */
 export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
 
-/**
- * Partitions that are copied at the same time. Most have few records, so most of the time goes into waiting for the responses of a
- * distant or busy node.
- */
+/** Most partitions are small, so a high concurrency is needed to hide the latency of a distant or busy source. */
 const concurrency = 32;
 /**
- * This many copied records cost as much as one key of a tree that is read. Clusters grow because they are busy, so even the
- * lowest rate of the throttle must not hold up the pace of copy-pace.ts. With this factor that rate is 30,000 records a second.
+ * The number of copied records per throttle token. Clusters grow when they are busy, so even the throttle's minimum rate must not
+ * undercut copy-pace.ts. With this factor, that rate is 30,000 records per second.
  */
 const recordsPerToken = 3;
-/** Bytes of records in one response. */
+/** The size limit for the records in one response. */
 const bytesMax = 64 * 1024;
 const timeoutMs = 10_000;
 
@@ -58,7 +55,6 @@ export class PartitionCopy {
     this.#pace = new CopyPace(dependencies, copyRequest, signal);
   }
 
-  /** See `CopyPartitions`. */
   async run(): Promise<boolean> {
     const { missing, counts } = this.#request;
     await forEachConcurrently([...missing], concurrency, async (partition) => {
@@ -76,9 +72,9 @@ export class PartitionCopy {
 
   async #copy(partition: PartitionId): Promise<boolean> {
     const { trees, peers } = this.#deps;
-    // Building the trees reads the partition. After the copy, that would mean reading all copied records again.
+    // Build the trees first, because doing so after the copy would reread all copied records.
     if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
-    // Each source begins at the first key, because it may hold what the previous one lacks.
+    // Restart from the first key with each source, because it may have records that the previous source lacked.
     for (const source of copySources(this.#request.ownersOf(partition), peers, partition)) {
       if (await this.#copyFrom(source, partition)) return true;
       if (this.#isOver) break;

@@ -5,7 +5,7 @@ import { rangeCalls } from './range-calls.ts';
 const names = Array.from({ length: 10 }, (_, at) => `${at === 5 ? 'kept' : 'moved'}\0key-${at}`);
 const caller = { node: 'n4', deadlineMs: 0, placedBy: 2 };
 const ask = { partition: 1, after: new Uint8Array(0), bytesMax: 2 ** 20 };
-/** Only the bucket "moved" comes to the caller. */
+/** Only the bucket "moved" is assigned to the caller. */
 const layout = {
   buckets: new Map([
     ['kept', {}],
@@ -15,7 +15,7 @@ const layout = {
   isComing: (ownerClass: number, _: number, node: string) => ownerClass === 3 && node === caller.node,
 } as unknown as ClusterLayout;
 
-test('a range comes in parts, without damaged records and without keys that stay', async () => {
+test('returns a range in pages, skipping corrupt records and keys that are not moving', async () => {
   const { readRange } = rangeCalls({
     layout,
     records: {
@@ -28,7 +28,7 @@ test('a range comes in parts, without damaged records and without keys that stay
               : ({ kind: 'found', record: Buffer.from('record') } as const);
           return [[Buffer.from(name), read] as const];
         });
-        // Blocks end anywhere.
+        // Block boundaries are arbitrary.
         for (let at = 0; at < entries.length; at += 4) yield [{ at: 0, entries: entries.slice(at, at + 4) }];
       },
     },
@@ -36,7 +36,7 @@ test('a range comes in parts, without damaged records and without keys that stay
   const got: string[] = [];
   for (let after = ask.after, more = true; more; ) {
     const response = await readRange({ ...ask, after, bytesMax: 20 }, caller);
-    if (!('$case' in response) || response.$case !== 'recordRange') throw new Error('another answer');
+    if (!('$case' in response) || response.$case !== 'recordRange') throw new Error('unexpected response');
     got.push(...response.value.entries.map(({ key }) => Buffer.from(key).toString()));
     more = response.value.more;
     after = new Uint8Array(response.value.entries.at(-1)?.key ?? ask.after);
@@ -44,7 +44,7 @@ test('a range comes in parts, without damaged records and without keys that stay
   expect(got).toEqual(names.filter((_, at) => at !== 3 && at !== 5));
 });
 
-test('few ranges are read at the same time, and a disk that fails holds up none behind it', async () => {
+test('limits concurrent reads, and a failed read does not block later ones', async () => {
   let [reading, most] = [0, 0];
   const { readRange } = rangeCalls({
     layout,

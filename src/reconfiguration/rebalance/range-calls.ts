@@ -1,4 +1,4 @@
-/** Sends the records of a partition to a node that is to hold them. This is the answering side of partition-copy.ts. */
+/** Serves a partition's records to a new replica. This is the server side of partition-copy.ts. */
 
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
@@ -17,18 +17,15 @@ export interface RangeCallsDependencies {
 
 export type RangeCalls = Required<Pick<PeerCallHandlers, 'readRange'>>;
 
-/** The usual number of records in one response. */
+/** The typical number of records in one response. */
 const recordsPerRange = 256;
 const bytesMax = 4 * 1024 * 1024;
-/**
- * Ranges that are read at the same time. A new owner asks for many at once, and reading all of them together would delay clients.
- */
+/** The limit on concurrent reads. A new replica requests many ranges at once, and reading them all together would delay clients. */
 const readsMax = 2;
 
-/** The handler of `readRange`. */
 export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCalls {
   const reads = new Semaphore(readsMax);
-  /** Whether the node gets these keys in the current change, or has lost them with its store. */
+  /** Returns true if the node gains these keys in the current change or must rebuild them after losing its store. */
   const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) return false;
@@ -48,11 +45,11 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
     const entries: RangeEntry[] = [];
     let bytes = 0;
     for (const range of keyRanges(layout.buckets.keys(), (name) => isWanted(node, name, partition), from)) {
-      // Waiting for each record would cost more than everything else here, so they come in blocks.
+      // Read in blocks, because awaiting each record would dominate the cost.
       for await (const blocks of records.blocksWithin([partition], range, recordsPerRange)) {
         for (const [key, stored] of blocks.flatMap((block) => block.entries)) {
           if (bytes >= limit) return { entries, more: true };
-          // A damaged record is repaired by a comparison, which asks all owners.
+          // Skip corrupt records. Anti-entropy repairs them from the other replicas.
           if (stored.kind !== 'found' || !isWanted(node, bucketNameOf(key), partition)) continue;
           entries.push({ key, record: stored.record });
           bytes += key.length + stored.record.length;
@@ -64,8 +61,7 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
   return {
     readRange: async ({ partition, after, bytesMax: wanted }, { node }) => {
       const limit = Math.min(bytesMax, Math.max(1, wanted));
-      // The first possible next key. Copied, because the bytes of a call are part of its frame, which may be used again while the
-      // disk is read.
+      // The smallest key after `after`. It is a copy, because the request's frame may be reused during the disk read.
       const from = new Uint8Array(after.length === 0 ? 0 : after.length + 1);
       from.set(after);
       const value = await reads.run(() => read(node as NodeId, partition as PartitionId, from, limit));

@@ -50,7 +50,7 @@ test('clears the buckets and trees of each partition that the node no longer own
   expect(emptied.sort()).toEqual(['0 1', '1 1', '2 1,3']);
 });
 
-test('ends early when it is stopped, and rejects with the error of the disk', async () => {
+test('stops early on abort and propagates disk errors', async () => {
   const stop = new AbortController();
   let cleared = 0;
   await recordsOf(1_000, async () => ++cleared === 10 && stop.abort()).records.drop(stop.signal);

@@ -29,7 +29,7 @@ export interface UnownedRecordsDependencies {
 
 type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;
 
-/** Partitions that are emptied at the same time, because each has to wait for the disk. */
+/** Partitions are cleared concurrently, because each one waits for the disk. */
 const concurrency = 16;
 
 export class UnownedRecords {
@@ -48,7 +48,7 @@ export class UnownedRecords {
     return this.#drop(partitions, owns, signal);
   }
 
-  /** Drops what `mustDropBeforeAdopting` requires, and returns whether there was anything. Rejects with EngineError. */
+  /** Drops what `mustDropBeforeAdopting` requires, and returns true if any partition was affected. Rejects with EngineError. */
   async dropMissed(map: ClusterMap): Promise<boolean> {
     const { layout, store } = this.#deps;
     if (!mustDropBeforeAdopting(map, layout.version)) return false;
@@ -57,7 +57,7 @@ export class UnownedRecords {
       layout.heldPartitions(ownerClass, layout.self.id).filter((partition) => !keeps(ownerClass, partition)),
     );
     if (held.length === 0) return false;
-    // Records may be on their way to the disk.
+    // Wait for pending records to reach the disk.
     await store.flush();
     // A shutdown doesn't interrupt this, because nothing would look for these records again.
     await this.#drop(new Set(held), keeps);
@@ -74,12 +74,12 @@ export class UnownedRecords {
     };
     await store.tombstones.forget(isGone, signal);
     await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
-    // If a later change gives the partition back, it also brings what its owners have promised by then.
+    // Promises can go too. If a later change returns the partition, this node relearns them from its replicas.
     for (const replication of layout.classNumbers) {
       for (const partition of store.promises.partitionsOf(replication))
         if (!owns(replication, partition)) await store.promises.remove({ replication, partition });
     }
-    // The cache must hold only what the disk holds. Otherwise old records would be back if this node came to own their keys again.
+    // Evict the cached records, or they would reappear if this node regained their keys.
     await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
   }
 
@@ -90,7 +90,7 @@ export class UnownedRecords {
     if (unowned.length === 0) return;
     const buckets = [...layout.classes].filter(([, ownerClass]) => unowned.includes(ownerClass));
     await trees.emptied(partition, unowned, async () => {
-      // One range costs less than several.
+      // Removing one range is cheaper than removing several.
       if (buckets.length === layout.classes.size) await store.records.clear(partition);
       else for (const [name] of buckets) await store.records.clear(partition, name);
     });

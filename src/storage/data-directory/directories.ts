@@ -1,9 +1,7 @@
-/** File system operations on the directories of a store. */
-
 import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** The sum of the sizes of the files directly in `folder`. Files that disappear meanwhile (compaction) do not count. */
+/** Returns the total size of the files directly in `folder`, skipping any that compaction deletes concurrently. */
 export async function directorySizeBytes(folder: string): Promise<number> {
   let bytes = 0;
   for (const name of await readdir(folder)) {
@@ -13,7 +11,7 @@ export async function directorySizeBytes(folder: string): Promise<number> {
   return bytes;
 }
 
-/** Makes the names in a directory survive a power failure. */
+/** Fsyncs a directory so that its entries survive a power failure. */
 export async function syncDirectory(path: string): Promise<void> {
   const handle = await open(path, 'r');
   await handle.sync().finally(() => handle.close());

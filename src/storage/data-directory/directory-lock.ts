@@ -1,7 +1,6 @@
 /**
- * Allows one process per data directory. The lock is a POSIX record lock, which the kernel releases however the process dies. So
- * nothing has to be cleaned up after a kill -9, and no process id has to be guessed. Node cannot take such a lock, but LevelDB
- * takes one on everything it opens. Therefore an empty LevelDB beside the data is the lock, for both engines.
+ * Restricts a data directory to one process. The kernel releases a POSIX record lock however the process exits, so a kill -9 leaves
+ * no stale lock. Node can't take such a lock, but LevelDB does, so both engines lock by opening an empty LevelDB database.
  */
 
 import { readFile, rm, writeFile } from 'node:fs/promises';
@@ -15,14 +14,14 @@ export interface DirectoryLock {
   release(): Promise<void>;
 }
 
-/** Takes the lock of `path`, or throws EngineError `locked` with the path and, if it is known, the process id of the holder. */
+/** Locks `path`, or throws EngineError `locked` with the holder's process ID if it is known. */
 export async function lockDirectory(path: string): Promise<DirectoryLock> {
   const folder = join(path, 'lock');
   const holderFile = join(path, 'lock-holder');
   try {
     makeDirectory(path);
     const lock = await takeLock(folder);
-    // Only used for the message below. This file never decides whether the lock is held.
+    // This file is only for the error message below. It plays no part in locking.
     await writeFile(holderFile, `${process.pid}\n`);
     return {
       async release() {
@@ -37,7 +36,7 @@ export async function lockDirectory(path: string): Promise<DirectoryLock> {
     const holder = /^\d+$/.test(pid) ? `process ${pid}` : 'another process';
     throw new EngineError(
       'locked',
-      `the data directory ${path} is in use by ${holder}. Stop it, or give this node a data directory of its own`,
+      `the data directory ${path} is in use by ${holder}. Stop that process, or give this node its own data directory`,
       { cause },
     );
   }
@@ -48,7 +47,7 @@ async function takeLock(folder: string): Promise<ClassicLevel> {
     return await openLevel(folder);
   } catch (error) {
     if (engineError(error, '', '').code === 'locked') throw error;
-    // It holds no data, so if anything is wrong with it, a new one is as good. destroy() takes the same lock while it deletes.
+    // The lock database holds no data, so it can be recreated. destroy() holds the same lock while it deletes.
     await ClassicLevel.destroy(folder);
     return openLevel(folder);
   }

@@ -1,12 +1,11 @@
 /**
- * How a store knows that its directory is the one it was left in, and not a copy of it: by a small file of which the file
- * system keeps two things that no program can copy, the inode number and the time of birth.
+ * Detects a copied data directory. A marker file has two attributes that a copy can't preserve: its inode number and birth time.
+ * The device number is not used, because it may change after a reboot or a remount.
  *
- * Every opening makes a new mark and removes the earlier ones, so that an older copy which is laid over the directory
- * brings a name that is gone, too. The device number is no part of it: it may change with a reboot or a remount. Moving a
- * directory within a file system keeps the marks; moving it to another disk is a copy, which costs nothing but a new
- * replica id. What cannot be told: a copy below the file system (a snapshot of the volume or of the machine), and a copy
- * that was made while the store was open and is laid over it before the next opening.
+ * Each start creates a marker with a new name and removes the old ones, which also detects an older copy restored over the
+ * directory. A move within a file system preserves the marker. A move to another disk counts as a copy, which only costs a new
+ * replica ID. Two cases go undetected: a volume or machine snapshot, and a copy that is taken while the store is open and restored
+ * over it before the next start.
  */
 
 import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
@@ -20,12 +19,12 @@ const advice =
   'This file tells the node whether its data directory is a copy of another one.\n' +
   'Leave it where it is: without it the node takes a new replica id.\n';
 
-/** The mark of the data directory `path`, which must exist. Throws EngineError. */
+/** Reads the markers in the data directory `path`, which must exist. Throws EngineError. */
 export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
   const folder = join(path, folderName);
   try {
     await mkdir(folder, { recursive: true });
-    // Files whose names are not numbers are not marks.
+    // Markers have numeric names.
     const names = (await readdir(folder)).filter((name) => /^[0-9]{1,15}$/.test(name));
     const found = await Promise.all(
       names.map(async (name) => nameOf(name, await stat(join(folder, name), { bigint: true }))),
@@ -41,7 +40,7 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
         }
       },
       async settle() {
-        // Marks that remain after a failure here are removed at the next opening.
+        // If this fails, the remaining markers are removed at the next start.
         for (const name of names) await rm(join(folder, name), { force: true });
       },
     };
@@ -51,7 +50,7 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
 }
 
 /**
- * Nothing is written to the file after it was named, because on some file systems the time of birth is that of the last change.
+ * Creates a marker. The file is never written after the stat, because some file systems report the change time as the birth time.
  */
 async function makeMark(path: string, folder: string, name: string): Promise<string> {
   const file = await open(join(folder, name), 'wx');

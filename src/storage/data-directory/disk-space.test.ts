@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
 import { DiskSpace } from './disk-space.ts';
 
-test('the room of a disk is known after the first look, and forgotten with the directory', async () => {
+test('reports disk space after the first check, and nothing once the directory is gone', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-disk-'));
   const space = new DiskSpace(path);
   expect(space.last).toBeUndefined();

@@ -1,10 +1,8 @@
-/** How much room the file system of a data directory has. */
-
 import { statfs } from 'node:fs/promises';
 
-/** In bytes. */
+/** The capacity of a data directory's file system, in bytes. */
 export interface Space {
-  /** What this process may still write. */
+  /** The space available to this process. */
   readonly free: number;
   readonly size: number;
 }
@@ -18,7 +16,7 @@ export class DiskSpace {
     this.#path = path;
   }
 
-  /** The result of the last check. Starts a new check for the next caller, so a disk that hangs delays nobody. */
+  /** The result of the last check. Reading it starts a new check in the background, so a hung disk never blocks the caller. */
   get last(): Space | undefined {
     void this.#look();
     return this.#last;
@@ -31,7 +29,7 @@ export class DiskSpace {
       const { bavail, blocks, bsize } = await statfs(this.#path);
       this.#last = { free: bavail * bsize, size: blocks * bsize };
     } catch {
-      // An old number would hide that the directory is gone.
+      // A stale value would hide the fact that the directory is gone.
       this.#last = undefined;
     } finally {
       this.#isLooking = false;

@@ -9,34 +9,31 @@ import { makeDirectory } from './make-directory.ts';
 const folder = mkdtempSync(join(tmpdir(), 'kindred-make-directory-'));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-test('what is missing of a path is made, and what is there is left alone', () => {
+test('creates missing directories and leaves existing ones alone', () => {
   const path = join(folder, 'a/b/c');
   makeDirectory(path);
   makeDirectory(path);
   expect(statSync(path).isDirectory()).toBe(true);
 });
 
-test.runIf(process.platform === 'linux')(
-  'a parent that takes no children is an error, and no endless loop',
-  () => {
-    expect(() => makeDirectory('/proc/kindred/data')).toThrow(/ENOENT|EACCES|EPERM/);
-  },
-);
+test.runIf(process.platform === 'linux')('fails instead of hanging if the parent allows no children', () => {
+  expect(() => makeDirectory('/proc/kindred/data')).toThrow(/ENOENT|EACCES|EPERM/);
+});
 
-test('a file is no directory', () => {
+test('fails if the path is a file', () => {
   writeFileSync(join(folder, 'file'), '');
   expect(() => makeDirectory(join(folder, 'file/data'))).toThrow('EEXIST');
   expect(() => makeDirectory(join(folder, 'file'))).toThrow('EEXIST');
 });
 
-test('a link to a disk that is not mounted is named, with where it leads', () => {
+test('reports a dangling symlink and its target', () => {
   const link = join(folder, 'link');
   symlinkSync('/nowhere/kindred', link);
   const problem = `${link} is a link to /nowhere/kindred, which does not exist`;
   expect(() => makeDirectory(link)).toThrow(problem);
   expect(() => makeDirectory(join(link, 'n1'))).toThrow(problem);
   const error = catching(() => makeDirectory(link));
-  expect(engineError(error, 'locking', link).message).toMatch(/Mount the disk that the link leads to/);
+  expect(engineError(error, 'locking', link).message).toMatch(/Mount the disk that the link points to/);
 });
 
 function catching(action: () => void): unknown {
@@ -48,7 +45,7 @@ function catching(action: () => void): unknown {
   return undefined;
 }
 
-/** In each round all workers begin together. */
+/** In each round, all workers start at the same time. */
 const coordinatingReplica = `
   const { parentPort, workerData } = require('node:worker_threads');
   const { begun, folder, name, workers, rounds } = workerData;
@@ -63,7 +60,7 @@ const coordinatingReplica = `
   });
 `;
 
-test('nodes that start together make their common parent', async () => {
+test('concurrent nodes can create a shared parent directory', async () => {
   const begun = new SharedArrayBuffer(4);
   const made = ['n1', 'n2'].map((name) => {
     const workerData = { begun, folder, name, workers: 2, rounds: 200 };

@@ -2,24 +2,22 @@ import { existsSync, lstatSync, mkdirSync, readlinkSync, statSync } from 'node:f
 import { dirname } from 'node:path';
 
 /**
- * Makes the directory `path` and its missing parents. Throws the error of `mkdir` for the first one that cannot be made.
- *
- * This does not use Node's `recursive`. That never returns if the parent exists but allows no children (`/proc`), and on a
- * read-only file system it reports "no such file".
+ * Creates `path` and its missing parents, and throws the first `mkdir` error. Avoids Node's `recursive` option, which hangs if the
+ * parent exists but allows no children (`/proc`) and reports "no such file" on a read-only file system.
  */
 export function makeDirectory(path: string): void {
   if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) return;
   const parent = dirname(path);
   if (parent !== path) makeDirectory(parent);
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true && !existsSync(path)) {
-    // `mkdir` would report "file already exists". Usually a disk is not mounted.
+    // `mkdir` would report "file already exists". The usual cause is an unmounted disk.
     const message = `${path} is a link to ${readlinkSync(path)}, which does not exist`;
     throw Object.assign(new Error(message), { code: 'ENOENT' });
   }
   try {
     mkdirSync(path);
   } catch (error) {
-    // Nodes that start together have a parent directory in common, and another one may just have made it.
+    // Another node that is starting at the same time may have just created a shared parent directory.
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) throw error;
   }
 }

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { EngineError } from '../engine.ts';
 import { quarantineDirectory } from './quarantine.ts';
 
-test('a directory is renamed with all that is in it', async () => {
+test('renames a directory with all of its contents', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'kindred-aside-'));
   try {
     const path = join(folder, 'n1');
@@ -22,13 +22,13 @@ test('a directory is renamed with all that is in it', async () => {
 });
 
 test.each(['', '/'])(
-  'of a link to another disk only the contents are moved, on that disk: data%s',
+  'moves only the contents of a symlinked directory, on the same disk: data%s',
   async (slash) => {
     const folder = await mkdtemp(join(tmpdir(), 'kindred-aside-'));
     try {
       const disk = join(folder, 'disk');
       await mkdir(join(disk, 'lsm'), { recursive: true });
-      // Belongs to the file system, and only root can move it.
+      // This directory belongs to the file system, and only root can move it.
       await mkdir(join(disk, 'lost+found'));
       const path = join(folder, 'data');
       await symlink(disk, path);

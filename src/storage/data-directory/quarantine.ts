@@ -1,19 +1,16 @@
-/**
- * Moves a data directory out of the way without deleting anything. Its contents may not be served any more, but somebody may
- * still want to look at them.
- */
-
 import { lstat, mkdir, readdir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { engineError } from '../engines/engine-failure.ts';
 import { syncDirectory } from './directories.ts';
 
-/** Moves the directory `path` to `<path>.outdated-<stamp>` and returns where it is. Rejects with EngineError. */
+/**
+ * Moves an unusable data directory to `<path>.outdated-<stamp>` for inspection and returns the new path. Rejects with EngineError.
+ */
 export type Quarantine = (path: string, stamp: string) => Promise<string>;
 
 /**
- * Does this in the file system. If the directory cannot be renamed, its contents are moved to a folder inside it: it may be a mount
- * point, a link to another disk, or all that this process may write to.
+ * If the directory can't be renamed, moves its contents into a subdirectory instead. This happens if it is a mount point, a symlink
+ * to another disk, or the only directory that the process can write to.
  */
 export const quarantineDirectory: Quarantine = async (path, stamp) => {
   const directory = path.replace(/(?<=[^/])\/+$/, '');
@@ -30,12 +27,12 @@ export const quarantineDirectory: Quarantine = async (path, stamp) => {
     await syncDirectory(directory);
     return inside;
   } catch (cause) {
-    throw engineError(cause, 'setting aside', path);
+    throw engineError(cause, 'quarantining', path);
   }
 };
 
 async function isRenamed(directory: string, aside: string): Promise<boolean> {
-  // Only the link would be renamed, and the next directory would be on the disk of the link.
+  // Renaming would move only the symlink, and the new directory would end up on the wrong disk.
   if ((await lstat(directory)).isSymbolicLink()) return false;
   try {
     await rename(directory, aside);
@@ -47,7 +44,7 @@ async function isRenamed(directory: string, aside: string): Promise<boolean> {
   }
 }
 
-/** What was set aside before, and the folder that belongs to the file system of a mount point. Only root can move that. */
+/** Returns true for entries that stay in place: earlier quarantines, and `lost+found`, which only root can move. */
 function isLeft(name: string): boolean {
   return name.startsWith('outdated-') || name === 'lost+found';
 }

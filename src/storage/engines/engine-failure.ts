@@ -1,12 +1,11 @@
 /**
- * How every engine handles errors. They are described in terms that a person can act on, and the engine stops for good at the
- * first failed write. After a failed fsync the kernel may have dropped the dirty pages and report success for the next fsync
- * (fsyncgate, Rebello et al., USENIX ATC 2020), so nothing after it could be trusted.
+ * Error handling shared by all engines. An engine stops permanently at its first failed write, because after a failed fsync the
+ * kernel may drop the dirty pages and report success for the next one (fsyncgate, Rebello et al., USENIX ATC 2020).
  */
 
 import { EngineError, type EngineErrorCode } from '../engine.ts';
 
-/** Turns any error of an engine's library into an EngineError that says where it happened and what to do. */
+/** Wraps a library error in an EngineError that includes the operation, the path and advice for the operator. */
 export function engineError(
   cause: unknown,
   doing: string,
@@ -23,19 +22,19 @@ export function engineError(
   });
 }
 
-/** The error for files that cannot be parsed. `detail` says which one and what is wrong. */
+/** Returns the error for a corrupt file. `detail` describes the problem. */
 export function corruptError(path: string, detail: string): EngineError {
-  return new EngineError('damaged', `the store in ${path} is damaged: ${detail}. ${adviceFor('damaged')}`);
+  return new EngineError('damaged', `the store in ${path} is corrupt: ${detail}. ${adviceFor('damaged')}`);
 }
 
-/** Why a store stopped, in a few words for the beginning of a sentence. The message of the error says the rest. */
+/** Returns a short reason why the store stopped, for use as a prefix to the error's message. */
 export function stoppedBecause({ code }: EngineError): string {
   switch (code) {
     case 'set-back':
     case 'outdated':
     case 'left-behind':
       // The disk is healthy.
-      return 'this store may not go on';
+      return 'this store cannot continue';
     case 'closed':
       return 'the store is closed';
     default:
@@ -43,7 +42,7 @@ export function stoppedBecause({ code }: EngineError): string {
   }
 }
 
-/** Whether an engine may still be used, and if not, why. One per engine. */
+/** Tracks whether an engine has failed or been closed. */
 export class FailStop {
   readonly #path: string;
   #error: EngineError | undefined;
@@ -52,18 +51,17 @@ export class FailStop {
     this.#path = path;
   }
 
-  /** Throws if the engine has failed or is closed. */
   check(): void {
     if (this.#error !== undefined) throw this.#error;
   }
 
-  /** Records and returns the first failure. Later calls also return the first one, because it explains the others. */
+  /** Records a failure. Always returns the first one, because later failures are usually its consequences. */
   fail(cause: unknown, doing: string): EngineError {
     this.#error ??= engineError(cause, doing, this.#path);
     return this.#error;
   }
 
-  /** Like `fail`, if the reason still has to be found out. Nothing is accepted meanwhile. */
+  /** Like `fail`, but for a cause that is determined asynchronously. Operations are rejected in the meantime. */
   async failWith(reason: Promise<unknown>, doing: string): Promise<EngineError> {
     if (this.#error !== undefined) return this.#error;
     const stopped = new EngineError('io-error', `${doing} ${this.#path} has failed`);
@@ -73,7 +71,7 @@ export class FailStop {
     return this.#error;
   }
 
-  /** Refuses everything from now on. False: it was already closed. */
+  /** Rejects all further operations. Returns false if the engine was already closed. */
   close(): boolean {
     if (this.#error?.code === 'closed') return false;
     this.#error = new EngineError('closed', `the store in ${this.#path} is closed`);
@@ -81,20 +79,20 @@ export class FailStop {
   }
 }
 
-/** Input and output errors with a healthy disk. */
+/** I/O errors that don't indicate a failing disk. */
 const causesOutsideTheDisk: readonly { readonly pattern: RegExp; readonly advice: string }[] = [
   {
     pattern: /\((EROFS|EACCES|EPERM)\)|read-only file system|permission denied/i,
     advice:
-      'Let this user write there (owner, mode, read-only mount), or give the node another data directory',
+      'Give this user write access (check the owner, the mode and the mount options), or use another data directory',
   },
   {
     pattern: /\((EEXIST|ENOTDIR)\)|not a directory/i,
-    advice: 'It is a file or lies in one: give the node another data directory (storage.path, --data)',
+    advice: 'The path or one of its parents is a file. Use another data directory (storage.path, --data)',
   },
   {
     pattern: / is a link to .*, which does not exist/,
-    advice: 'Mount the disk that the link leads to, or correct the link. The data may be there',
+    advice: 'Mount the disk that the link points to, or correct the link. The data may still be on that disk',
   },
 ];
 
@@ -129,14 +127,14 @@ function codeOf(text: string): EngineErrorCode {
 function adviceFor(code: EngineErrorCode): string {
   switch (code) {
     case 'disk-full':
-      return 'Make room on the disk, then start the node again: what it acknowledged is stored';
+      return 'Free up disk space, then restart the node. No acknowledged write was lost';
     case 'damaged':
       return (
-        'Empty the data directory (or give the node another one) and start it: it returns as a new replica and is rebuilt ' +
+        'Empty the data directory (or use another one) and start the node; it will rejoin as a new replica and be rebuilt ' +
         'from its peers. Keep a copy of the directory if this was the only replica'
       );
     case 'io-error':
-      return 'Look at the disk (dmesg, smartctl), then start the node again';
+      return 'Check the disk (dmesg, smartctl), then restart the node';
     case 'locked':
     case 'other-engine':
     case 'set-back':

@@ -32,7 +32,7 @@ function opened() {
   return { commit, put, flushes, disk };
 }
 
-test('a flush waits for what is queued, and comes after it', async () => {
+test('a flush runs after the queued writes', async () => {
   const { commit, put, flushes } = opened();
   const written = [put('a', false), put('b', false), put('c', false)];
   await commit.flush();
@@ -40,9 +40,9 @@ test('a flush waits for what is queued, and comes after it', async () => {
   await Promise.all(written);
 });
 
-test('a flush costs something only when something was written without a sync', async () => {
+test('skips the flush if there were no unsynced writes', async () => {
   const { commit, put, flushes } = opened();
-  // What the run before left is not known.
+  // The previous run may have left unsynced writes.
   await commit.flush();
   expect(flushes).toEqual([0]);
   await put('a', true);
@@ -56,7 +56,7 @@ test('a flush costs something only when something was written without a sync', a
   expect(flushes).toEqual([0, 2]);
 });
 
-test('after a flush that failed everything is refused: what was acknowledged before it may be lost', async () => {
+test('rejects all operations after a failed flush, because acknowledged writes may be lost', async () => {
   const { commit, put, disk } = opened();
   const told: string[] = [];
   commit.onFailure(({ message }) => told.push(message));
@@ -68,7 +68,7 @@ test('after a flush that failed everything is refused: what was acknowledged bef
   expect(told).toHaveLength(1);
 });
 
-test('a flush that fails beside a write that succeeds is not forgotten', async () => {
+test('a concurrent successful write does not mask a failed flush', async () => {
   const { commit, put, disk } = opened();
   await put('a', false);
   disk.isBroken = true;

@@ -1,11 +1,9 @@
 /**
- * Many small writes with few fsyncs: what is queued while one batch is being written becomes the next batch (group commit, DeWitt
- * et al., SIGMOD 1984). Each engine has one, shared by everything that writes to it, so that records, hints and the identity wait
- * for the same fsync. All writes of a batch share one promise.
+ * Group commit (DeWitt et al., SIGMOD 1984): the operations queued while one batch is being written form the next batch. Each
+ * engine has one queue, so records, hints and the identity share an fsync. Batches are written one at a time, in call order.
  *
- * Batches are written one after another in the order of the `write` calls. The queue needs no limit of its own, because each
- * entry belongs to a request, and requests are limited where they enter the node. Leaders of linearizable keys do not wait for
- * their own disk, and resign if `queuedBytes` is too large.
+ * The queue needs no limit, because each entry belongs to a request and the node limits incoming requests. Leaders of linearizable
+ * keys don't wait for their own disk, so they step down if `queuedBytes` grows too large.
  */
 
 import { yieldToEventLoop } from '../../env/async.ts';
@@ -13,33 +11,29 @@ import type { Env } from '../../env/env.ts';
 import { EngineError, type EngineOperation, type KeyRange, type StorageEngine } from '../engine.ts';
 import { engineError } from './engine-failure.ts';
 
-/** One batch, for the metrics. */
+/** The metrics of one batch. */
 export interface CommittedBatch {
   readonly operations: number;
   readonly bytes: number;
   readonly sync: boolean;
-  /** From the call to the engine until its answer. With `sync` this is the cost of the fsync. */
+  /** The duration of the engine call. With `sync`, this is the cost of the fsync. */
   readonly seconds: number;
 }
 
 export interface GroupCommitOptions {
-  /**
-   * The most operations in one batch. With more there would be fewer fsyncs under load, but the first operation would wait
-   * longer.
-   */
+  /** A higher limit means fewer fsyncs under load, but a longer wait for the first operation in a batch. */
   readonly batchOperationsMax: number;
-  /** The operation that reaches this size closes a batch. One larger operation is still a batch. */
+  /** A batch is closed once it reaches this size. A single larger operation is still accepted. */
   readonly batchBytesMax: number;
 }
 
 const defaults: GroupCommitOptions = { batchOperationsMax: 1024, batchBytesMax: 8 * 2 ** 20 };
 
-/** Operations that are written together. */
 class Batch {
   readonly operations: EngineOperation[] = [];
-  /** Whether one of the operations has to be on stable storage. */
+  /** True if any operation requires an fsync. */
   sync = false;
-  /** Of keys and values. */
+  /** The total size of the keys and values. */
   bytes = 0;
   readonly done: PromiseWithResolvers<void> = Promise.withResolvers();
 }
@@ -50,15 +44,12 @@ export class GroupCommit {
   readonly #observe: ((batch: CommittedBatch) => void) | undefined;
   readonly #options: GroupCommitOptions;
   readonly #failureListeners: ((error: EngineError) => void)[] = [];
-  /** Only the last batch takes more operations. */
+  /** Only the last batch accepts new operations. */
   #queue: Batch[] = [];
   #queuedBytes = 0;
   /** The promise of the batch that was queued last. It may already be written. */
   #lastDone: Promise<void> | undefined;
-  /**
-   * The number of batches written without a sync, and how many of them a flush has brought to stable storage. The former run left
-   * one.
-   */
+  /** The number of unsynced batches written, and how many of them are flushed. Starts at 1 to cover the previous run's writes. */
   #unsynced = 1;
   #flushed = 0;
   #busy = false;
@@ -81,35 +72,32 @@ export class GroupCommit {
     this.#options = { ...defaults, ...options };
   }
 
-  /** The first failed write. After it every write is refused with the same error, and the node should exit. */
+  /** The first write error. All later writes fail with it, and the node should exit. */
   get failure(): EngineError | undefined {
     return this.#failure;
   }
 
-  /** Bytes of keys and values that wait for a batch. */
+  /** The total size of the queued keys and values. */
   get queuedBytes(): number {
     return this.#queuedBytes;
   }
 
-  /** Calls `listener` once when the first write fails, or at once if it already has. */
+  /** Calls `listener` when the first write fails, or immediately if one already has. */
   onFailure(listener: (error: EngineError) => void): void {
     if (this.#failure === undefined) this.#failureListeners.push(listener);
     else listener(this.#failure);
   }
 
   /**
-   * Calls `listener` once before the first value of at least this size is queued. What the listener writes is stored before that
-   * value or together with it.
+   * Calls `listener` once, before the first value of at least `bytes` is queued. Its writes are stored no later than that value.
    */
   beforeValueOf(bytes: number, listener: () => void): void {
     this.#onLarge = { bytes, listener };
   }
 
   /**
-   * Resolves when the operation is stored: with `sync` on stable storage, otherwise when it survives this process. If it rejects
-   * with EngineError, nobody knows whether it was stored, and every later write is refused with the same error.
-   *
-   * The promise belongs to the whole batch, so callers can see which writes will be stored together.
+   * With `sync`, resolves after the fsync, and otherwise once the operation would survive a process crash. After an EngineError the
+   * outcome is unknown, and all later writes fail with the same error. Operations in the same batch return the same promise.
    */
   write(operation: EngineOperation, { sync }: { readonly sync: boolean }): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
@@ -128,13 +116,13 @@ export class GroupCommit {
     this.#queuedBytes += bytes;
     if (!this.#busy) {
       this.#busy = true;
-      // Not at once, so that everything of this tick shares the batch.
+      // Wait for the end of the tick, so that all of its writes share the batch.
       this.#env.timers.endOfTick(() => void this.#writeBatches());
     }
     return batch.done.promise;
   }
 
-  /** Makes the engine remove a range by itself, if it can: see `StorageEngine.removeRange`. Other writes do not wait for it. */
+  /** Calls `StorageEngine.removeRange` if the engine has it. Doesn't block other writes. */
   async removeRange(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
     if (rejected !== undefined) throw rejected;
@@ -147,7 +135,6 @@ export class GroupCommit {
     this.#unsynced++;
   }
 
-  /** The batch that takes the next operation. */
   #openBatch(): Batch {
     const last = this.#queue.at(-1);
     const { batchOperationsMax, batchBytesMax } = this.#options;
@@ -155,7 +142,7 @@ export class GroupCommit {
       last !== undefined &&
       last.operations.length < batchOperationsMax &&
       last.bytes < batchBytesMax &&
-      // Rare path, safe: a batch may end anywhere, because nobody was promised to share one.
+      // Fault injection point. Safe because callers can't rely on sharing a batch.
       !this.#env.rarePath('group-commit-cut-short')
     )
       return last;
@@ -165,7 +152,7 @@ export class GroupCommit {
     return batch;
   }
 
-  /** Resolves when everything that was queued before this call is written, synced or not. Rejects with EngineError. */
+  /** Resolves when all previously queued operations are written, but not necessarily fsynced. Rejects with EngineError. */
   async written(): Promise<void> {
     await this.#lastDone?.catch(() => undefined);
     const rejected = this.#failure ?? this.#ended;
@@ -173,22 +160,20 @@ export class GroupCommit {
   }
 
   /**
-   * Resolves when everything that was queued before this call is on stable storage, synced or not. A synced write guarantees only
-   * itself: in the LSM engine an older unsynced write may be lost while a newer one is there. Rejects with EngineError.
+   * Makes all previously queued operations durable. A synced write is not enough for that, because the LSM engine can lose an older
+   * unsynced write and keep a newer one. Rejects with EngineError.
    */
   async flush(): Promise<void> {
-    // Batches are written in order.
     await this.written();
     const unsynced = this.#unsynced;
-    // Synced writes need no flush, and an unnecessary flush would cost the LSM engine a table.
+    // Skip an unnecessary flush, which could force the LSM engine to write a table.
     if (unsynced === this.#flushed) return;
     try {
       await this.#engine.flush();
     } catch (cause) {
-      // Writes that were acknowledged as buffered may be lost. So nothing is served or acknowledged any more, as after a failed
-      // write.
+      // Acknowledged buffered writes may have been lost, so stop the store as if a write had failed.
       const error = engineError(cause, 'flushing', 'the store');
-      // A write that is under way may fail, too. By then the reason is known.
+      // Wait for any write in flight, which may fail too and record the cause first.
       await this.#idle();
       if (error.code !== 'closed' && this.#failure === undefined) this.#fail(error, []);
       throw error;
@@ -196,10 +181,7 @@ export class GroupCommit {
     this.#flushed = Math.max(this.#flushed, unsynced);
   }
 
-  /**
-   * Refuses everything from now on with `error`, as after a failed write. Stores `last` before it tells the listeners. For a
-   * store that may not be used any more. Has no effect after a failure.
-   */
+  /** Rejects all further operations with `error`, stores `last`, and then notifies the listeners. Does nothing after a failure. */
   async stop(error: EngineError, last: EngineOperation): Promise<void> {
     if (this.#failure !== undefined) return;
     this.#rejectAll(error, []);
@@ -212,13 +194,13 @@ export class GroupCommit {
   }
 
   /**
-   * Stores what waits, brings everything to stable storage, and then stores `last`, which may state that. Later writes are
-   * refused, because they could be lost with the power, and `last` would be wrong. Nothing is stored after a failure.
+   * Drains the queue, flushes, and then stores `last`, which can therefore record a clean shutdown. Later writes are rejected,
+   * because a power failure could lose them and make that record wrong. Stores nothing after a failure.
    */
   async end(last: EngineOperation): Promise<void> {
     this.#ended ??= new EngineError('closed', 'the store is being closed');
     await this.#idle();
-    // The caller of `stop` learns if its last operation could not be stored.
+    // An error from this write is reported to the caller of `stop`.
     await this.#stopping?.catch(() => undefined);
     if (this.#failure !== undefined) return;
     await this.#engine.flush();
@@ -226,7 +208,7 @@ export class GroupCommit {
     await this.#engine.write([last], { sync: true });
   }
 
-  /** Resolves when nothing waits any more, whether it was stored or refused. */
+  /** Resolves when every queued operation has been stored or rejected. */
   async #idle(): Promise<void> {
     while (this.#busy) await yieldToEventLoop(this.#env.timers);
   }
@@ -253,7 +235,7 @@ export class GroupCommit {
   }
 
   #fail(error: EngineError, batches: readonly Batch[]): void {
-    // A batch that was being written when the store was stopped adds nothing to the reason.
+    // If the store was stopped while this batch was in flight, keep the original error.
     const isFirst = this.#failure === undefined;
     this.#rejectAll(this.#failure ?? error, batches);
     if (isFirst) for (const listener of this.#failureListeners) listener(error);

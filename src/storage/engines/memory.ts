@@ -1,10 +1,9 @@
-/** The engine without a disk: for tests, for the simulator, and as the model with which the other two are compared. */
+/** An in-memory engine for tests and the simulator. It is also the reference model for the other two engines. */
 
 import { compareBytes, mapKeyOf } from '../../core/bytes.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
 import { FailStop } from './engine-failure.ts';
 
-/** Makes an empty engine that forgets everything when it is closed. */
 export function openMemoryEngine(): StorageEngine {
   return new MemoryEngine();
 }
@@ -12,7 +11,7 @@ export function openMemoryEngine(): StorageEngine {
 class MemoryEngine implements StorageEngine {
   readonly kind = 'memory';
   readonly tailDropped = false;
-  /** Ascending by key. Entries are replaced and never modified, so that an iteration may keep them. */
+  /** Sorted by key. Entries are replaced instead of modified, so iterators can hold on to them. */
   readonly #sorted: (readonly [Uint8Array, Uint8Array])[] = [];
   readonly #byKey = new Map<string, Uint8Array>();
   readonly #state = new FailStop('memory');
@@ -74,7 +73,7 @@ class MemoryEngine implements StorageEngine {
     this.#bytes += operation.key.length + value.length;
   }
 
-  /** Index of the first entry whose key is not below `key`. */
+  /** Returns the index of the first entry whose key is not less than `key`. */
   #position(key: Uint8Array): number {
     let low = 0;
     let high = this.#sorted.length;

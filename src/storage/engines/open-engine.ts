@@ -1,5 +1,3 @@
-/** Opens the engine of a data directory. */
-
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { EngineError, type EngineKind, type OpenEngine, type StorageEngine } from '../engine.ts';
@@ -9,13 +7,13 @@ import { openMemoryEngine } from './memory.ts';
 
 export const openEngine: OpenEngine = async (options): Promise<StorageEngine> => {
   if (options.kind === 'memory') return openMemoryEngine();
-  // An empty store of the other kind beside the data would make the node forget everything that it has acknowledged.
+  // Creating an empty store next to the other engine's data would lose every write that the node has acknowledged.
   const other: EngineKind = options.kind === 'lsm' ? 'btree' : 'lsm';
   if (existsSync(join(options.path, other))) {
     throw new EngineError(
       'other-engine',
-      `the data directory ${options.path} was made by the ${other} engine, and this node is configured for ${options.kind}. ` +
-        `Configure ${other}, or give the node an empty data directory: it returns as a new replica`,
+      `the data directory ${options.path} was created by the ${other} engine, but this node is configured for ${options.kind}. ` +
+        `Configure ${other}, or start the node with an empty data directory to rejoin as a new replica`,
     );
   }
   return options.kind === 'lsm' ? openLsmEngine(options) : openBtreeEngine(options);

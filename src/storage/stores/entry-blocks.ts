@@ -1,13 +1,11 @@
-/** Reads several ranges of an engine at once, in blocks, because waiting for a single entry costs more than reading it. */
-
 import type { EntryBlock, KeyRange, StorageEngine } from '../engine.ts';
 
-/** The entries of a block. After each block the rest of the process gets a turn. */
+/** The number of entries in a block. Other work can run between blocks. */
 const blockEntries = 64;
 
 /**
- * The entries of ranges that ascend and do not overlap. Shows the state at the first `next()`. `expected`: how many entries will
- * probably be needed. Rejects with EngineError.
+ * Reads sorted, disjoint ranges in blocks, because awaiting a single entry costs more than reading it. Uses a snapshot taken at the
+ * first `next()`. `expected` estimates how many entries the caller will consume. Rejects with EngineError.
  */
 export function entryBlocks(
   engine: StorageEngine,
@@ -25,9 +23,9 @@ async function* walkEach(
   ranges: readonly KeyRange[],
 ): AsyncIterable<readonly EntryBlock[]> {
   const walks = ranges.map((range) => engine.entries(range)[Symbol.asyncIterator]());
-  // All are started at once, so that they show the same moment.
+  // Start all iterators together, so that they see the same snapshot.
   const firsts = walks.map((walk) => walk.next());
-  // Errors are handled when each range has its turn.
+  // The loop below handles the errors.
   for (const first of firsts) first.catch(() => undefined);
   try {
     for (const [at, walk] of walks.entries()) {

@@ -1,7 +1,6 @@
 /**
- * The names that a store gives its writes: epochs. Each is handed out once, under an id that changes before the epochs run out,
- * so that peers still know whose they are (`storeOf`). Blocks of epochs are leased ahead, so that one fsync is enough for
- * thousands of keys.
+ * Allocates the epochs that a store uses in its dots. Each epoch is issued once per replica ID. Before the epochs run out, the
+ * store moves to a derived ID that peers can trace back to it (`storeOf`). Epochs are leased in blocks to amortize the fsync.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -9,40 +8,36 @@ import type { Actor, OwnReplica } from '../../core/causality/clocks.ts';
 import { nextReplicaId, type ReplicaId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 
-/** What is on the disk. */
 export interface StoredEpochs {
-  /** The replica id in dots. This is the store's id until its epochs are used up for the first time. */
+  /** The replica ID used in dots. It equals the store's ID until the epochs run out for the first time. */
   readonly replicaId: number;
-  /** The first epoch that no run has leased. */
+  /** The first epoch that has never been leased. */
   readonly lease: number;
-  /** Smaller epochs must not be continued, because dots that the disk has forgotten may have left the process. */
+  /** The lowest epoch that may still be written in. Lower epochs may have dots that were sent but lost from the disk. */
   readonly floor: number;
 }
 
-/**
- * The epochs that are leased at once: one fsync for this many keys that are first written here. A restart gives up the rest of
- * the block.
- */
+/** The lease size. Each key that is first written here takes one epoch. A restart discards the rest of the block. */
 const block = 10_000;
-/** If so few epochs are left, the next block is leased while they are used. */
+/** The next block is leased in the background when this many epochs are left. */
 const refillAt = block / 5;
 /** Epochs are unsigned 32-bit numbers on the wire. */
 const epochMax = 0xffff_ffff;
 
 /**
- * What must be on stable storage before the next block is used: the epochs from `firstEpochOf` to below its `lease`. `firstId`:
- * the id with which the store was created. Throws after 2^42 keys.
+ * Returns the state that must be durable before the next block is used. The block runs from `firstEpochOf` up to, but not
+ * including, `lease`. `firstId` is the ID that the store was created with. Throws after 2^42 keys.
  */
 export function nextLease(stored: StoredEpochs, firstId: number, env: Env): StoredEpochs {
-  // Rare path, safe: a lease may have any size, and is stored before it is used.
+  // Fault injection point. Safe because a lease may have any size and is stored before it is used.
   const size = env.rarePath('epoch-lease-of-one') ? 1 : block;
   const isFull = stored.lease + size > epochMax;
   const next = nextReplicaId(stored.replicaId);
   assert(
     !isFull || next !== firstId,
-    'this store has named as many keys as it can: give the node an empty data directory, and it is rebuilt from its peers',
+    'this store has run out of epochs for new keys; restart the node with an empty data directory to rebuild it from its peers',
   );
-  // Rare path, safe: no dot has the next id yet, so nothing is continued under it. It costs an entry in each clock.
+  // Fault injection point. Safe because no dot uses the next ID yet. It costs one more entry in each vector clock.
   const isUsedUp = isFull || (next !== firstId && env.rarePath('epochs-used-up'));
   return isUsedUp
     ? { replicaId: next, lease: 1 + size, floor: 0 }
@@ -57,7 +52,7 @@ export class EpochLease implements OwnReplica {
   #next: number;
   #refill: Promise<void> | undefined;
 
-  /** `stored`: the lease of this run, on stable storage. It begins where `before` ended. `firstId`: see `nextLease`. */
+  /** `stored` is this run's durable lease, which starts where `before` ended. See `nextLease` for `firstId`. */
   constructor(
     env: Env,
     {
@@ -74,40 +69,37 @@ export class EpochLease implements OwnReplica {
     this.#next = firstEpochOf(stored, before);
   }
 
-  /** The id that belongs to `nextEpoch`. It changes only between two turns of the event loop. */
+  /** The replica ID that goes with `nextEpoch`. It changes only between event-loop iterations. */
   get replica(): ReplicaId {
     return this.#stored.replicaId as ReplicaId;
   }
 
-  /** Actors of `replica` with a smaller epoch must not be continued. */
+  /** Actors of `replica` with a lower epoch must not issue more dots. */
   get epochFloor(): number {
     return this.#stored.floor;
   }
 
-  /** The last epoch that was handed out, in this run or before it. */
+  /** The last epoch issued in this run or an earlier one. */
   get newest(): Actor {
     return { replica: this.replica, epoch: this.#next - 1 };
   }
 
-  /** How many epochs `nextEpoch` can hand out before the next lease is stored. */
+  /** The number of epochs left in the current lease. */
   get epochsLeft(): number {
     return this.#stored.lease - this.#next;
   }
 
   /**
-   * Returns an epoch that was never handed out under `replica`. Synchronous, because reading, deciding and queueing a record
-   * happen in one piece. Only allowed after `ensureEpochs`, while some are left.
+   * Returns an unused epoch of `replica`. Call `ensureEpochs` first, because an epoch must be available. This method is synchronous
+   * so that a record can be read, updated and queued in one step.
    */
   nextEpoch(): number {
     if (this.epochsLeft <= refillAt) this.#startRefill();
-    assert(this.epochsLeft > 0, 'an epoch is leased before it is taken');
+    assert(this.epochsLeft > 0, 'an epoch must be leased before it is used');
     return this.#next++;
   }
 
-  /**
-   * Resolves when `nextEpoch` can hand out at least one epoch. Except after bursts, that is at once. Rejects if the store has
-   * failed.
-   */
+  /** Resolves when at least one epoch is available, which is immediate except after a burst. Rejects if the store has failed. */
   async ensureEpochs(): Promise<void> {
     if (this.epochsLeft > 0) return;
     this.#startRefill();
@@ -115,8 +107,8 @@ export class EpochLease implements OwnReplica {
   }
 
   /**
-   * From now on no actor that this store has used is continued, because the store may forget what it named. Resolves when that is
-   * on stable storage. Rejects if the store has failed.
+   * Retires every actor that this store has used, because the store may lose track of the dots that it has issued. Resolves when
+   * the new floor is durable. Rejects if the store has failed.
    */
   async raiseFloor(): Promise<void> {
     while (this.#refill !== undefined) await this.#refill;
@@ -135,7 +127,7 @@ export class EpochLease implements OwnReplica {
       if (lease.replicaId !== before.replicaId) this.#next = firstEpochOf(lease, before);
       this.#refill = undefined;
     });
-    // A failed lease has made the group commit fail, whose listeners stop the node. ensureEpochs() rejects with the reason.
+    // A failed lease also fails the group commit, whose listeners stop the node. ensureEpochs() rejects with the cause.
     this.#refill.catch(() => undefined);
   }
 }

@@ -12,7 +12,7 @@ const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
 const maturing = { startedAtMs: 1, endedAtMs: 2, process, peerMark: 3, ownMark: 4, ownMarkAtMs: 5 };
 const kept: PeerExchanges = { maturing: [maturing], relied: [{ ...maturing, reliedAtMs: 6 }] };
 
-test('comparisons under other rules are forgotten, and nothing else is', async () => {
+test('discards only the exchanges that ran under different rules', async () => {
   const engine = openMemoryEngine();
   const store = new ExchangeStore({
     engine,
@@ -36,7 +36,7 @@ test('comparisons under other rules are forgotten, and nothing else is', async (
   expect(await store.read()).toEqual({ ...all, comparisons: [] });
 });
 
-test('a fence that rotted accuses nobody', async () => {
+test('a corrupt fence does not mark any store as outdated', async () => {
   const engine = openMemoryEngine();
   const commit = new GroupCommit({ engine, env: systemEnv() });
   const store = new ExchangeStore({ engine, crc32, commit });

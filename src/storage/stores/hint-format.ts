@@ -1,30 +1,29 @@
 /**
- * The bytes of a hint on disk. Engine keys: 0x02, length of the target's node id as one byte, the id, record key; and, for
- * the order of age, 0x03, length, id, kept-at as eight bytes, record key, under which nothing is stored. These bytes may not
- * change: see docs/internals/storage-format.md.
+ * The on-disk format of hints, which must not change (see docs/internals/storage-format.md).
+ *   Hint key:      0x02, length of the target's node ID (1 byte), node ID, record key
+ *   Age index key: 0x03, length (1 byte), node ID, creation time (8 bytes), record key. The payload is empty.
  */
 
 import { assert } from '../../core/assert.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import { number64 } from '../number64.ts';
 
-/** A hint as it is stored. */
 export interface StoredHint {
   /** The encoded record for the target. */
   readonly record: Uint8Array;
-  /** Wall clock when its oldest part was kept, in microseconds since 1970. 0: not known, and older than any other. */
+  /** The wall-clock time when the oldest part was stored, in microseconds since 1970. 0 means unknown and sorts first. */
   readonly keptAtMicros: number;
-  /** The newest known mark of the target's store when the oldest part was kept. 0: none. */
+  /** The latest known watermark of the target's store when the oldest part was stored, or 0 if there was none. */
   readonly receiverMark: number;
-  /** Whether a client was told that the hint counts. Then it may be the only copy, and never becomes too old. */
+  /** True if the hint counted toward a client's acknowledgment. Such a hint may be the only copy, so it never expires. */
   readonly counted: boolean;
-  /** Whether this store made everything in it, under dots of its own (ADR 14). */
+  /** True if this store created all of the hint's versions under its own dots (ADR 14). */
   readonly madeHere: boolean;
-  /** Whether no part of it has ever been sent to anybody. Then nobody can have deleted it and collected the deletion. */
+  /** True if no part of the hint has ever been sent, so no replica can have deleted it and collected the tombstone. */
   readonly unsent: boolean;
 }
 
-/** The content of an entry in the order of age. */
+/** An entry in the age index. */
 export interface HintOrder {
   readonly keptAtMicros: number;
   readonly recordKey: Uint8Array;
@@ -33,7 +32,7 @@ export interface HintOrder {
 const hintPrefix = 0x02;
 const orderPrefix = 0x03;
 const format = 2;
-/** A record alone, which is how hints were first stored. Every record begins with its own format. */
+/** The original hint format: a bare record, which starts with its own format byte. */
 const bareRecordFormat = 1;
 const flagCounted = 1;
 const flagMadeHere = 2;
@@ -42,24 +41,22 @@ const headerLength = 1 + 1 + 8 + 8;
 const keptAtLength = 8;
 const nodeIdLengthMax = 63;
 
-/** The range of all hints. */
 export const allHints: { readonly from: Uint8Array; readonly to: Uint8Array } = {
   from: Uint8Array.of(hintPrefix),
   to: Uint8Array.of(hintPrefix + 1),
 };
 
-/** The range of all entries in the order of age. */
+/** The key range of the age index. */
 export const allOrders: { readonly from: Uint8Array; readonly to: Uint8Array } = {
   from: Uint8Array.of(orderPrefix),
   to: Uint8Array.of(orderPrefix + 1),
 };
 
-/** The engine key of a hint. */
 export function hintKeyOf(target: NodeId, recordKey: Uint8Array): Uint8Array {
   return keyOf(hintPrefix, target, recordKey);
 }
 
-/** The engine key of a hint's entry in the order of age. */
+/** Returns the engine key of a hint's entry in the age index. */
 export function orderKeyOf(target: NodeId, { keptAtMicros, recordKey }: HintOrder): Uint8Array {
   const behind = new Uint8Array(keptAtLength + recordKey.length);
   behind.set(number64(keptAtMicros));
@@ -67,14 +64,14 @@ export function orderKeyOf(target: NodeId, { keptAtMicros, recordKey }: HintOrde
   return keyOf(orderPrefix, target, behind);
 }
 
-/** The entries of one target in the order of age, after `after`. */
+/** Returns the key range of a target's age index entries that follow `after`. */
 export function orderRange(
   target: NodeId,
   after: HintOrder | undefined,
 ): { readonly from: Uint8Array; readonly to: Uint8Array } {
   const start = keyOf(orderPrefix, target, new Uint8Array());
   const to = start.slice();
-  // Its last byte is ASCII, so it can be incremented.
+  // The last byte is ASCII, so incrementing it can't overflow.
   to[to.length - 1] = (to[to.length - 1] as number) + 1;
   if (after === undefined) return { from: start, to };
   const last = orderKeyOf(target, after);
@@ -83,7 +80,7 @@ export function orderRange(
   return { from, to };
 }
 
-/** The target in an engine key of a hint or of the order. `undefined`: the key is not one of them. */
+/** Extracts the target from a hint key or an age index key. Returns `undefined` if the key is malformed. */
 export function targetOf(key: Uint8Array): NodeId | undefined {
   const length = key[1];
   if (length === undefined || length === 0 || length > nodeIdLengthMax || key.length < 2 + length)
@@ -91,19 +88,17 @@ export function targetOf(key: Uint8Array): NodeId | undefined {
   return nodeId(new TextDecoder().decode(key.subarray(2, 2 + length)));
 }
 
-/** The record key in an engine key of a hint. */
 export function recordKeyOfHint(key: Uint8Array): Uint8Array {
   return key.subarray(2 + (key[1] as number));
 }
 
-/** The content of an engine key of the order. `undefined`: the key is not one of them. */
+/** Decodes an age index key. Returns `undefined` if the key is malformed. */
 export function orderOf(key: Uint8Array): HintOrder | undefined {
   const from = 2 + (key[1] ?? 0);
   if (key.length < from + keptAtLength) return undefined;
   return { keptAtMicros: getU53(key, from), recordKey: key.subarray(from + keptAtLength) };
 }
 
-/** The payload of a hint. */
 export function encodeHint(hint: StoredHint): Uint8Array {
   const payload = new Uint8Array(headerLength + hint.record.length);
   payload[0] = format;
@@ -115,7 +110,7 @@ export function encodeHint(hint: StoredHint): Uint8Array {
   return payload;
 }
 
-/** The hint in a payload with a correct checksum. `undefined`: it is not a hint. The record is a view of the payload. */
+/** Decodes a verified payload, or returns `undefined` if it is not a hint. The record aliases the payload. */
 export function decodeHint(payload: Uint8Array): StoredHint | undefined {
   if (payload[0] === bareRecordFormat) {
     return {
@@ -141,7 +136,7 @@ export function decodeHint(payload: Uint8Array): StoredHint | undefined {
 
 function keyOf(prefix: number, target: NodeId, behind: Uint8Array): Uint8Array {
   const id = new TextEncoder().encode(target);
-  assert(id.length > 0 && id.length <= nodeIdLengthMax, 'length of a node id');
+  assert(id.length > 0 && id.length <= nodeIdLengthMax, 'invalid node ID length');
   const key = new Uint8Array(2 + id.length + behind.length);
   key[0] = prefix;
   key[1] = id.length;

@@ -26,7 +26,7 @@ beforeEach(async () => {
 });
 
 function open(bytesMax = 1_000_000): Promise<HintStore> {
-  // Time is the test's, ticks are real.
+  // Use a fake clock with real timers.
   const env = { ...systemEnv(), clock: time.clock };
   return openHintStore({ engine, crc32, env }, { bytesMax });
 }
@@ -48,7 +48,7 @@ function add(
   return hints.keep(target, bytes(key), record, { ...usual, ...how });
 }
 
-/** The record with writes 1 to `counter` of an actor, of which only the last is left. */
+/** Builds a record that has seen an actor's writes 1 to `counter` and keeps only the last. */
 function written(actor: number, counter = 1, length = 1): VersionedRecord {
   const dot = { replica: replicaId(actor), epoch: 1, counter };
   const clock = counter === 1 ? [] : [{ ...dot, counter: counter - 1 }];
@@ -63,7 +63,7 @@ function encoded(actor: number, counter = 1, length = 1): Uint8Array {
   return encodeRecord(written(actor, counter, length), crc32);
 }
 
-/** Who wrote what is in a hint: `1:2 3:1`. */
+/** Formats the dots in a hint, such as `1:2 3:1`. */
 function writesOf(record: Uint8Array | undefined): string | undefined {
   if (record === undefined) return undefined;
   const { versions } = decodeRecord(record.slice(), crc32);
@@ -74,11 +74,11 @@ function writes(target: NodeId, key: string): string | undefined {
   return writesOf(hints.get(target, bytes(key))?.record);
 }
 
-test('a hint is kept per target and key, and a later one is merged into it', async () => {
+test('keeps one hint per target and key, and merges later records into it', async () => {
   await add(n2, 'k', encoded(1, 1));
   await add(n2, 'k', encoded(1, 2));
   await add(n2, 'k', encoded(2));
-  // An older one that comes late takes nothing away.
+  // A late, older record changes nothing.
   await add(n2, 'k', encoded(1, 1));
   await add(n3, 'k', encoded(3));
   expect(writes(n2, 'k')).toBe('1:2 2:1');
@@ -86,20 +86,20 @@ test('a hint is kept per target and key, and a later one is merged into it', asy
   expect(writes(n2, 'other')).toBeUndefined();
 });
 
-test('hints that are kept at the same time are merged as well', async () => {
+test('merges concurrent hints', async () => {
   await Promise.all([add(n2, 'k', encoded(1)), add(n2, 'k', encoded(2)), add(n2, 'k', encoded(3))]);
   expect(writes(n2, 'k')).toBe('1:1 2:1 3:1');
   expect(hints.targets().get(n2)?.count).toBe(1);
   expect((await open()).targets()).toEqual(hints.targets());
 });
 
-test('the policy of the bucket decides what is left of two hints', async () => {
+test('merges hints according to the conflict policy', async () => {
   await add(n2, 'k', encoded(1), { policy: 'last-write-wins' });
   await add(n2, 'k', encoded(2), { policy: 'last-write-wins' });
   expect(writes(n2, 'k')).toBe('2:1');
 });
 
-test('age and mark are those of the oldest part, and survive what is merged and a restart', async () => {
+test('keeps the age and watermark of the oldest part across merges and restarts', async () => {
   await add(n2, 'k', encoded(1), { receiverMark: 7 });
   time.advance(60_000);
   await add(n2, 'k', encoded(2), { receiverMark: 99 });
@@ -112,7 +112,7 @@ test('age and mark are those of the oldest part, and survive what is merged and 
   expect(hints.get(n2, bytes('k'))).toMatchObject({ keptAtMicros: now + 60_000_000, receiverMark: 99 });
 });
 
-test('what counted once counts for ever, and what came from elsewhere is not made here', async () => {
+test('a counted hint stays counted, and merging a foreign record clears madeHere', async () => {
   await add(n2, 'k', encoded(1), { counted: true, madeHere: true });
   await add(n2, 'k', encoded(1));
   expect(hints.get(n2, bytes('k'))).toMatchObject({ counted: true, madeHere: true });
@@ -122,7 +122,7 @@ test('what counted once counts for ever, and what came from elsewhere is not mad
   expect(hints.get(n2, bytes('k'))).toMatchObject({ counted: true, madeHere: true });
 });
 
-test('a hint is unsent until it is about to be sent, or something is merged into it that was', async () => {
+test('a hint is unsent until it is about to be sent or a sent record is merged into it', async () => {
   const unsent = { madeHere: true, unsent: true, receiverMark: 7 };
   await add(n2, 'k', encoded(1), unsent);
   await add(n2, 'k', encoded(1, 2), unsent);
@@ -131,7 +131,7 @@ test('a hint is unsent until it is about to be sent, or something is merged into
   await hints.aboutToSend(n2, bytes('k'), 99);
   expect(hints.get(n2, bytes('k'))).toMatchObject({ unsent: false, receiverMark: 99, keptAtMicros: now });
   expect([hints.bytes, writes(n2, 'k')]).toEqual([before, '1:2']);
-  // The mark is that of the first time.
+  // The watermark from the first send is kept.
   await hints.aboutToSend(n2, bytes('k'), 200);
   await add(n2, 'k', encoded(1, 3), unsent);
   expect(hints.get(n2, bytes('k'))).toMatchObject({ unsent: false, receiverMark: 99 });
@@ -142,16 +142,16 @@ test('a hint is unsent until it is about to be sent, or something is merged into
   expect(hints.get(n2, bytes('k'))).toMatchObject({ unsent: false, receiverMark: 99 });
 });
 
-test('counts and bytes per target are those of the stored entries, also after opening again', async () => {
+test('per-target totals match the stored entries, including after a restart', async () => {
   await add(n2, 'a', encoded(1, 1, 4));
   await add(n2, 'b', encoded(1, 1, 2));
   await add(n3, 'a', encoded(1, 1, 9));
   await add(n2, 'a', encoded(1, 2, 2));
   const record = encoded(1, 1, 2).length;
-  // Of a hint: prefix, length, node id, key, header, record, checksum; of its place: the same key with the time, checksum.
+  // A hint has a prefix, length, node ID, key, header, record and checksum. Its index entry has the key, time and checksum.
   const header = 18;
   const hint = 1 + 1 + 2 + 1 + header + record + 4 + (1 + 1 + 2 + 8 + 1 + 4);
-  // The clock of a later write has one entry of two bytes more.
+  // The vector clock of a later write is two bytes longer.
   const expected = new Map([
     [n2, { count: 2, bytes: 2 * hint + 2 }],
     [n3, { count: 1, bytes: hint + 7 }],
@@ -166,12 +166,12 @@ test('counts and bytes per target are those of the stored entries, also after op
   expect(await entryCount()).toBe(0);
 });
 
-test('the hints of one target come oldest first, and none of a target whose name begins alike', async () => {
+test('lists the hints of a target oldest first, excluding targets with the same name prefix', async () => {
   for (const name of ['c', 'a', 'b']) {
     await add(n2, name, encoded(1));
     time.advance(1_000);
   }
-  // What is merged does not make it younger.
+  // A merge doesn't change the hint's age.
   await add(n2, 'c', encoded(2));
   await add(nodeId('n22'), 'x', encoded(1));
   await add(nodeId('n'), '2', encoded(1));
@@ -184,7 +184,7 @@ test('the hints of one target come oldest first, and none of a target whose name
   expect(await list(n2, 10)).toEqual(['c', 'a', 'b']);
 });
 
-test('only the hint that was confirmed is removed', async () => {
+test('removes a hint only if it matches the acknowledged record', async () => {
   await add(n2, 'k', encoded(1, 1));
   await add(n2, 'k', encoded(1, 2));
   expect(await hints.remove(n2, bytes('k'), encoded(1, 1))).toBe(false);
@@ -196,7 +196,7 @@ test('only the hint that was confirmed is removed', async () => {
   expect(await entryCount()).toBe(0);
 });
 
-test('what is merged into a hint while it is still being written survives the removal of the older', async () => {
+test('a pending merge survives the removal of the older hint', async () => {
   await add(n2, 'k', encoded(1, 1));
   const adding = add(n2, 'k', encoded(1, 2));
   const removed = await hints.remove(n2, bytes('k'), encoded(1, 1));
@@ -206,7 +206,7 @@ test('what is merged into a hint while it is still being written survives the re
   expect((await open()).targets()).toEqual(hints.targets());
 });
 
-test('an added hint survives a removal that is still being written, and has a place in the order', async () => {
+test('a new hint and its index entry survive a pending removal', async () => {
   await add(n2, 'k', encoded(1, 1));
   const removing = hints.remove(n2, bytes('k'), encoded(1, 1));
   await Promise.resolve();
@@ -217,7 +217,7 @@ test('an added hint survives a removal that is still being written, and has a pl
   expect((await open()).targets()).toEqual(hints.targets());
 });
 
-test('the bound is met exactly: one byte more is refused, replacing and removing make room', async () => {
+test('enforces the size limit to the byte, and frees space on replacement and removal', async () => {
   await add(n2, 'a', encoded(1, 1, 10));
   const size = hints.bytes;
   await hints.remove(n2, bytes('a'), encoded(1, 1, 10));
@@ -233,7 +233,7 @@ test('the bound is met exactly: one byte more is refused, replacing and removing
   expect((await add(n2, 'c', encoded(1, 1, 0), counted)).kind).toBe('stored');
 });
 
-test('concurrent hints together respect the bound', async () => {
+test('concurrent hints respect the size limit', async () => {
   hints = await open(300);
   const outcomes = await Promise.all(
     Array.from({ length: 20 }, (_, index) => add(n2, `key-${index}`, encoded(1))),
@@ -243,7 +243,7 @@ test('concurrent hints together respect the bound', async () => {
   expect((await open(300)).bytes).toBe(hints.bytes);
 });
 
-test('a damaged hint is neither returned nor replayed, but dropped and counted', async () => {
+test('drops and counts a corrupt hint instead of replaying it', async () => {
   await add(n2, 'a', encoded(1));
   await add(n2, 'b', encoded(1));
   const key = Buffer.from('\x02\x02n2b', 'latin1');
@@ -257,7 +257,7 @@ test('a damaged hint is neither returned nor replayed, but dropped and counted',
   expect((await open()).targets()).toEqual(hints.targets());
 });
 
-test('hints of an earlier build, a record alone and in no order, are there and come first', async () => {
+test('indexes hints in the original format and lists them first', async () => {
   const key = Buffer.from('\x02\x02n2old', 'latin1');
   await engine.write([{ kind: 'put', key, value: sealValue(crc32, key, encoded(1)) }], { sync: true });
   hints = await open();
@@ -276,7 +276,7 @@ test('hints of an earlier build, a record alone and in no order, are there and c
   expect(await list(n2, 10)).toEqual(['old', 'new']);
 });
 
-test('a place in the order whose hint a crash took is removed when it is met', async () => {
+test('removes an orphaned index entry when it is read', async () => {
   await add(n2, 'a', encoded(1));
   await add(n2, 'b', encoded(1));
   await engine.write([{ kind: 'delete', key: Buffer.from('\x02\x02n2a', 'latin1') }], { sync: true });
@@ -285,7 +285,7 @@ test('a place in the order whose hint a crash took is removed when it is met', a
   expect((await hints.oldest(n2, undefined, 10)).length).toBe(1);
 });
 
-test('places that a crash left of a target without hints are removed at the next start', async () => {
+test('removes the orphaned index entries of a target without hints at startup', async () => {
   const before = await entryCount();
   await add(n2, 'a', encoded(1));
   await engine.write([{ kind: 'delete', key: Buffer.from('\x02\x02n2a', 'latin1') }], { sync: true });
@@ -293,7 +293,7 @@ test('places that a crash left of a target without hints are removed at the next
   expect(await entryCount()).toBe(before);
 });
 
-test('a place that a crash took is made again, also where another is left without a hint', async () => {
+test('restores a missing index entry even if another entry is orphaned', async () => {
   await add(n2, 'a', encoded(1));
   await add(n2, 'b', encoded(1));
   const [place] = await hints.oldest(n2, undefined, 1);
@@ -318,7 +318,7 @@ async function list(target: NodeId, limit: number, after?: HintOrder): Promise<s
   return found;
 }
 
-/** Entries that the engine holds. */
+/** Counts the entries in the engine. */
 async function entryCount(): Promise<number> {
   let count = 0;
   for await (const _ of engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(0xff) })) count++;
@@ -329,14 +329,14 @@ function bytes(content: string): Uint8Array {
   return new TextEncoder().encode(content);
 }
 
-test('hints that nobody counts leave a tenth of the room to those that are counted', async () => {
+test('reserves a tenth of the space for counted hints', async () => {
   await add(n2, 'k1', encoded(1, 1, 1_000));
   const bytesMax = hints.bytes * 10;
   hints = await open(bytesMax);
   for (let i = 2; i <= 20; i++) await add(n2, `k${i}`, encoded(1, 1, 1_000));
   expect([hints.targets().get(n2)?.count, hints.bytes <= 0.9 * bytesMax]).toEqual([9, true]);
   expect((await add(n3, 'k', encoded(1, 1, 900), { counted: true })).kind).toBe('stored');
-  // What costs nothing more is still merged, and what does is not.
+  // A merge is still accepted as long as it doesn't grow the hint.
   expect((await add(n2, 'k1', encoded(1, 1, 1_000))).kind).toBe('stored');
   expect(await add(n2, 'k1', encoded(2, 1, 1))).toMatchObject({ kind: 'full' });
   expect((await add(n3, 'other', encoded(1, 1, 900), { counted: true })).kind).toBe('full');

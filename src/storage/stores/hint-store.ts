@@ -1,7 +1,7 @@
 /**
- * Hints: records that a replica could not get because it was unreachable, kept until it has confirmed them (Dynamo, section 4.6).
- * There is one hint for each target and key, and another record for them is merged into it. Each hint remembers since when its
- * oldest part has waited, and hints are delivered in that order. hint-format.ts defines the bytes.
+ * Stores records for unreachable replicas until those replicas acknowledge them (Dynamo, section 4.6). There is one hint per target
+ * and key, and later records are merged into it. Hints are replayed in the order in which their oldest parts were stored. See
+ * hint-format.ts for the encoding.
  */
 
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
@@ -34,55 +34,49 @@ import type { StoreDependencies } from './store-dependencies.ts';
 
 export interface HintStoreOptions {
   /**
-   * The maximum size of the keys and values of all hints together. Beyond it `keep` answers `full`, and anti-entropy has to
-   * repair what is missed. For hints that nobody counts, the limit is nine tenths of this.
+   * The limit on the total size of hint keys and values. Beyond it, `keep` returns `full` and anti-entropy must repair the missed
+   * writes. Hints that don't count toward an acknowledgment are limited to 90% of this size.
    */
   readonly bytesMax: number;
 }
 
-/** What is kept for one target. */
 export interface HintTotals {
   readonly count: number;
   readonly bytes: number;
 }
 
-/** How a hint is kept. */
 export interface HintKeeping {
-  /** The policy for merging it with an existing hint. */
+  /** The policy for merging the record into an existing hint. */
   readonly policy: ConflictPolicy;
-  /** The newest known mark of the target's store. 0: none. */
+  /** The latest known watermark of the target's store, or 0 if there is none. */
   readonly receiverMark: number;
-  /** Whether a client will be told that the hint counts. Then it never becomes too old. */
+  /** True if the hint counts toward a client's acknowledgment. Such a hint never expires. */
   readonly counted: boolean;
-  /** Whether this store made everything in the record. */
+  /** True if this store created all of the record's versions. */
   readonly madeHere: boolean;
-  /** Whether no part of the record has ever been sent to anybody. */
+  /** True if no part of the record has ever been sent. */
   readonly unsent: boolean;
-  /** On stable storage when it resolves. Otherwise the hint only survives the death of the process. */
+  /** True to fsync the hint. Otherwise it survives a process crash but not a power failure. */
   readonly sync: boolean;
 }
 
-/** A hint, and its place in the order of age. */
 export interface Hint extends StoredHint {
   readonly recordKey: Uint8Array;
 }
 
 interface Flight {
-  /** What the engine will return once this is written. `undefined`: nothing. */
+  /** The value being written, or `undefined` for a delete. */
   readonly value: Uint8Array | undefined;
   readonly done: Promise<void>;
 }
 
 const entriesPerTick = 64;
-/**
- * The part of the room that hints may fill if no client is told of them. The rest is for writes that would otherwise be refused.
- */
+/** The share of the space available to uncounted hints. The rest is reserved for writes that would otherwise be rejected. */
 const uncountedShare = 0.9;
-/** The part of an entry besides its payload: the checksum. */
 const checksumLength = 4;
 const nothing = new Uint8Array(0);
 
-/** Opens the hints of a store and counts them. Throws EngineError. */
+/** Opens the hint store and computes its totals. Throws EngineError. */
 export async function openHintStore(deps: StoreDependencies, options: HintStoreOptions): Promise<HintStore> {
   const store = new HintStore(deps, options);
   await store.countStored();
@@ -96,7 +90,7 @@ export class HintStore {
   readonly #commit: GroupCommit;
   readonly #bytesMax: number;
   readonly #totals = new Map<NodeId, { count: number; bytes: number }>();
-  /** The results of queued writes, which the engine does not return yet. */
+  /** Queued writes that are not yet visible in the engine. */
   readonly #inFlight = new Map<string, Flight>();
   #bytes = 0;
   #corrupt = 0;
@@ -112,41 +106,34 @@ export class HintStore {
     this.#bytesMax = options.bytesMax;
   }
 
-  /** The bytes of all hints together, including those that are being written. */
+  /** The total size of all hints, including those being written. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Hints that failed their checksum and were dropped. Anti-entropy repairs what they stood for. */
+  /** The number of hints dropped because they failed their checksum. Anti-entropy repairs the affected keys. */
   get corruptHints(): number {
     return this.#corrupt;
   }
 
-  /**
-   * The number of hints kept for each target since the store was opened. Records that were merged into an existing hint do not
-   * count.
-   */
+  /** The number of hints created for each target since startup. Merges into an existing hint are not counted. */
   get kept(): ReadonlyMap<NodeId, number> {
     return this.#kept;
   }
 
-  /** What is kept for each target that has hints. */
+  /** Returns the totals of each target that has hints. */
   targets(): ReadonlyMap<NodeId, HintTotals> {
     return this.#totals;
   }
 
-  /**
-   * Calls back when a hint begins to count, with its age. Either it is new, or a record that counts was merged into one that did
-   * not.
-   */
+  /** Registers a listener that is called when a counted hint is created or an uncounted hint becomes counted by a merge. */
   onCounted(listener: (target: NodeId, keptAtMicros: number) => void): void {
     this.#countedListeners.push(listener);
   }
 
   /**
-   * Keeps the record for the target, merged with an existing hint. Reading, merging and queueing are one synchronous piece, so
-   * two calls at the same time lose nothing. Rejects with EngineError. Throws MalformedError if the record has to be merged and
-   * cannot be decoded.
+   * Stores a hint, merging it with any existing one. The read, merge and enqueue are synchronous, so concurrent calls lose nothing.
+   * Rejects with EngineError, or with MalformedError if a record that must be merged can't be decoded.
    */
   async keep(
     target: NodeId,
@@ -166,8 +153,7 @@ export class HintStore {
     if (after > before && this.#bytes - before + after > bytesMax) {
       return { kind: 'full' };
     }
-    // The entry in the order is written before the hint. An entry without a hint is found and removed, but a hint without an
-    // entry would never be sent.
+    // Write the index entry first. An orphaned entry gets cleaned up, but a hint without an entry would never be sent.
     const order = orderKeyOf(target, { keptAtMicros: hint.keptAtMicros, recordKey });
     const ordered =
       older === undefined ? this.#put(order, sealValue(this.#crc32, order, nothing), how.sync) : undefined;
@@ -180,7 +166,7 @@ export class HintStore {
     return { kind: 'stored' };
   }
 
-  /** The hint, even if it is still being written. `undefined`: there is none, or it is damaged. Throws EngineError. */
+  /** Returns the hint, even if it is still being written, or `undefined` if it is missing or corrupt. Throws EngineError. */
   get(target: NodeId, recordKey: Uint8Array): StoredHint | undefined {
     const key = hintKeyOf(target, recordKey);
     const value = this.#current(key);
@@ -188,8 +174,8 @@ export class HintStore {
   }
 
   /**
-   * At most `limit` places in the order of age of one target's hints after `after`, the oldest first. Their hints may be gone or
-   * changed: see `at`. Fewer than `limit`: there are no more.
+   * Returns up to `limit` age index entries after `after`, oldest first. A short result means that there are no more. The hints may
+   * have been removed or changed since (see `at`).
    */
   async oldest(target: NodeId, after: HintOrder | undefined, limit: number): Promise<HintOrder[]> {
     const places: HintOrder[] = [];
@@ -201,7 +187,7 @@ export class HintStore {
   }
 
   /**
-   * The hint at a place that `oldest` returned. `undefined`: it is gone, or was damaged and is removed. Rejects with EngineError.
+   * Returns the hint for an entry from `oldest`, or `undefined` if it is gone. Removes a corrupt hint. Rejects with EngineError.
    */
   async at(target: NodeId, place: HintOrder): Promise<Hint | undefined> {
     const { recordKey, keptAtMicros } = place;
@@ -218,7 +204,7 @@ export class HintStore {
     return undefined;
   }
 
-  /** All hints on the disk, not in the order of age, without damaged ones. Rejects with EngineError. */
+  /** Iterates over all intact hints on disk, in key order. Rejects with EngineError. */
   async *stored(): AsyncIterable<StoredHint> {
     let count = 0;
     for await (const [key, value] of this.#engine.entries(allHints)) {
@@ -229,34 +215,34 @@ export class HintStore {
   }
 
   /**
-   * Notes on stable storage that a hint is about to be sent, with the newest known mark of its target's store. Until now nobody
-   * knew its content. Has no effect if the hint may have been sent before. Rejects with EngineError.
+   * Durably clears the hint's `unsent` flag before its first send, and records the latest known watermark of the target's store.
+   * Does nothing if the hint may already have been sent. Rejects with EngineError.
    */
   async aboutToSend(target: NodeId, recordKey: Uint8Array, receiverMark: number): Promise<void> {
     const hint = this.get(target, recordKey);
     if (hint === undefined || !hint.unsent) return;
     const key = hintKeyOf(target, recordKey);
-    // The length stays the same, so nothing has to be counted again.
+    // The length doesn't change, so the totals stay correct.
     const sent = encodeHint({ ...hint, receiverMark, unsent: false });
     await this.#put(key, sealValue(this.#crc32, key, sent), true);
   }
 
-  /** Removes a hint. False: something was merged into it since, and it stays. Not synced. */
+  /** Removes a hint without an fsync. Returns false and keeps the hint if it no longer matches `expectedRecord`. */
   async remove(target: NodeId, recordKey: Uint8Array, expectedRecord: Uint8Array): Promise<boolean> {
-    // Nothing else runs between this check and the queueing of the removal, so nothing newer can be removed.
+    // The check and the enqueue are synchronous, so a newer hint can't be removed by mistake.
     const hint = this.get(target, recordKey);
     if (hint === undefined || !equalBytes(hint.record, expectedRecord)) return false;
     await this.#remove(target, recordKey, hint.keptAtMicros);
     return true;
   }
 
-  /** Counts what is stored, and adds missing entries to the order. Called once, by `openHintStore`. */
+  /** Computes the totals and repairs the age index. Called once, by `openHintStore`. */
   async countStored(): Promise<void> {
     let count = 0;
     const pause = async (): Promise<void> => {
       if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     };
-    // For each target, a sum over the existing entries minus a sum over the expected ones. 0: they are the same.
+    // For each target, the checksum sum of the actual index entries minus that of the expected ones. 0 means they match.
     const differences = new Map<NodeId, number>();
     const add = (target: NodeId, order: Uint8Array, sign: 1 | -1): void => {
       differences.set(target, ((differences.get(target) ?? 0) + sign * (1 + this.#crc32(order))) | 0);
@@ -275,18 +261,17 @@ export class HintStore {
       }
       await pause();
     }
-    // The order may be wrong because of hints from an earlier build, rotted entries, or a power failure that took an unsynced
-    // entry while its hint was kept by a later synced merge. Counting entries is not enough, because an entry without a hint
-    // would hide a missing one.
+    // The index can be wrong because of hints from an earlier build, corruption, or a power failure that lost an unsynced entry but
+    // kept a later synced merge. Comparing counts is not enough, because an orphaned entry could mask a missing one.
     for (const [target, difference] of differences) {
       if (difference === 0) continue;
       if (this.#totals.has(target)) await this.#putInOrder(target);
-      // Entries without a hint are removed when they are met, but nobody reads the order of a target without hints.
+      // Replay removes orphaned entries, but it never reads the index of a target that has no hints.
       else await removeRange({ engine: this.#engine, commit: this.#commit }, orderRange(target, undefined));
     }
   }
 
-  /** The place of a stored hint in the order. A damaged hint comes first, so that it is found there and removed. */
+  /** Returns a stored hint's age index key. A corrupt hint sorts first, so that replay finds and removes it. */
   #orderKeyOf(target: NodeId, key: Uint8Array, value: Uint8Array): Uint8Array {
     const keptAtMicros = this.#opened(key, value)?.keptAtMicros ?? 0;
     return orderKeyOf(target, { keptAtMicros, recordKey: recordKeyOfHint(key) });
@@ -316,7 +301,7 @@ export class HintStore {
       keptAtMicros: older.keptAtMicros,
       receiverMark: older.receiverMark,
       counted: older.counted || how.counted,
-      // A part from elsewhere ends this. What this store made has seen everything that is here.
+      // Merging in another store's versions clears the flag. A record created here has seen everything stored here.
       madeHere: how.madeHere || (older.madeHere && same),
       unsent: how.unsent && older.unsent,
     };
@@ -326,7 +311,7 @@ export class HintStore {
     const key = hintKeyOf(target, recordKey);
     const value = this.#current(key);
     if (value !== undefined) this.#account(target, sizeOf(key, value), 0);
-    // If a removal is lost, the hint is only sent once more.
+    // No fsync is needed, because losing the removal only causes the hint to be sent again.
     const removed = this.#put(key, undefined, false);
     await Promise.all([
       removed,
@@ -349,7 +334,7 @@ export class HintStore {
     }
   }
 
-  /** What will be stored under a key when everything queued is written. */
+  /** Returns the value that the key will have once all queued writes complete. */
   #current(key: Uint8Array): Uint8Array | undefined {
     const flight = this.#inFlight.get(mapKeyOf(key));
     return flight === undefined ? this.#engine.get(key) : flight.value;
@@ -370,7 +355,7 @@ export class HintStore {
   }
 }
 
-/** The bytes of a hint and of its entry in the order, including keys. */
+/** Returns the size of a hint and its age index entry, including their keys. */
 function sizeOf(key: Uint8Array, value: Uint8Array): number {
   return key.length + value.length + key.length + 8 + checksumLength;
 }
@@ -384,7 +369,7 @@ function mergedBytes(
   if (equalBytes(older, incoming)) return older;
   const [ours, theirs] = [decodeRecord(older, crc32), decodeRecord(incoming, crc32)];
   const merged = mergeRecords(ours, theirs, policy);
-  // The record can be passed on as it is, because encoding is canonical.
+  // The encoding is canonical, so the original bytes can be reused.
   if (merged === ours) return older;
   return merged === theirs ? incoming : encodeRecord(merged, crc32);
 }

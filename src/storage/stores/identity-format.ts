@@ -1,6 +1,6 @@
 /**
- * How the identity of a store is stored: one engine entry for each name, with 0x00 and the name as its key. Names, layouts and
- * the format number may never change. A release ignores names that it does not know.
+ * The on-disk format of a store's identity: one engine entry per name, keyed by 0x00 followed by the name. The names, layouts and
+ * format numbers must never change. A release ignores names that it doesn't know.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -12,49 +12,42 @@ import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import type { StoredEpochs } from './epoch-lease.ts';
 
 /**
- * The newest format of what members send each other that this release reads. `core/membership/storage-format.ts` decides when a cluster begins
- * to write a new one.
+ * The newest inter-node data format that this release reads. `core/membership/storage-format.ts` decides when a cluster starts
+ * writing a new format.
  */
 export const newestFormat = 8;
 
-/** The format of a store whose records may have closed epochs (core/causality/closed-epochs.ts). */
+/** The format that adds compacted epochs (core/causality/closed-epochs.ts). */
 export const closedEpochsFormat = 4;
 
-/** The format of a store whose records may have values that merge by themselves (core/crdt). */
+/** The format that adds CRDT values (core/crdt). */
 export const dataTypesFormat = 5;
 
-/**
- * The format of a store that may have linearizable keys (core/linearizable). The store switches to it with the first cluster map
- * that has such a bucket.
- */
+/** The format that adds linearizable keys. A store adopts it with the first cluster map that has a linearizable bucket. */
 export const linearizableFormat = 6;
 
-/** The format of a store that may have keys with a group (core/layout/record-key.ts). */
+/** The format that adds key groups (core/layout/record-key.ts). */
 export const groupsFormat = 8;
 
 /**
- * The format of a store whose large values are in files of their own (value-files/large-value-engine.ts). A store switches to it
- * by itself with the first such value. Other members never see these files, so they are told the format without it
- * (`shared-format`). A store with a greater number was written by a newer Kindred.
+ * The format that adds value files (value-files/large-value-engine.ts). A store adopts it when it writes its first large value.
+ * Value files are local, so the node reports `shared-format` to its peers instead. Higher formats come from newer releases.
  */
 export const valueFilesFormat = 9;
 
-/** Why a data directory may not be served as it is. */
+/** The reason that a data directory can't be served. */
 export type IdentityErrorCode =
   | 'newer-format'
   | 'other-cluster'
   | 'other-node'
   | 'other-partition-count'
-  /** The keys would belong to other nodes than those that hold their data. */
+  /** The configured layout would assign keys to nodes that don't have their data. */
   | 'other-layout'
   | 'records-without-identity'
-  /** The node is no longer a member, and its data must not come back. */
+  /** The node was removed from the cluster, and its data must not be reintroduced. */
   | 'removed'
   | 'damaged'
-  /**
-   * The peers have collected deletions of which this store knows nothing. It must be set aside, and the node has to come back
-   * empty.
-   */
+  /** Peers have garbage-collected tombstones that this store never received. It must be quarantined and rebuilt. */
   | 'outdated';
 
 export class IdentityError extends Error {
@@ -72,13 +65,11 @@ export interface IdentityOptions {
   readonly nodeId: NodeId;
   readonly partitionCount: number;
   readonly path: string;
-  /**
-   * Whether the data may be served, according to the layout under which they were written. Without it no layout is remembered.
-   */
+  /** Decides whether data written under the given layout may be served. If omitted, no layout is stored. */
   readonly decideLayout?: (written: string | undefined) => LayoutDecision;
-  /** Default: the newest format that this release reads. */
+  /** Defaults to the newest format that this release reads. */
   readonly newestFormat?: number;
-  /** Whether the store has lost something that others rely on, so that it may not continue under its replica id. Default: no. */
+  /** Returns true if the store has lost state that peers rely on, so it needs a new replica ID. Defaults to false. */
   readonly hasForgotten?: () => Promise<boolean>;
 }
 
@@ -116,38 +107,38 @@ const names = [
 export type IdentityName = (typeof names)[number];
 
 export interface StoredIdentity {
-  /** Nothing that the store shares with other nodes has a newer format. */
+  /** The newest format of any data that the store shares with other nodes. */
   readonly format: number;
   readonly hasValueFiles: boolean;
-  /** The newest format that the stores of all members were known to have. 0: none was ever agreed on. */
+  /** The newest format that every member's store was known to have, or 0 if none has been agreed on. */
   readonly writtenFormat: number;
   readonly replicaId: number;
   readonly epochs: StoredEpochs;
   readonly highWaterMicros: number;
   readonly endedClean: boolean;
   readonly bufferedDots: boolean;
-  /** The mark of the directory that the last run made. Stores of earlier releases, and stores without a disk, have none. */
+  /** The directory marker from the last run. In-memory stores and stores from earlier releases have none. */
   readonly mark: string | undefined;
-  /** The peers proved that the store had been put back to an earlier state, so it was stopped. */
+  /** True if the store was stopped because peers proved that it had been rolled back. */
   readonly setBack: boolean;
-  /** Running time of the store (core/running-time.ts), in milliseconds. */
+  /** The store's running time (core/running-time.ts). */
   readonly runningMs: number;
-  /** The replica id of its data before it took a new one, and their mark, until every peer has judged them. 0: none. */
+  /** The store's previous replica ID and watermark, kept until every peer has checked them. 0 if there are none. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
-  /** The first mark that it stored. 0: not stored yet, or created by a release that did not note it. */
+  /** The first watermark that the store saved. 0 if there is none yet, or if an earlier release created the store. */
   readonly bornMark: number;
-  /** The layout under which the data were written (core/layout/written-layout.ts). Stores of earlier releases have none. */
+  /** The layout that the data was written under (core/layout/written-layout.ts). Stores from earlier releases have none. */
   readonly layout: string | undefined;
-  /** The newest cluster map. `undefined`: the cluster still had map 1, which comes from the configuration file. */
+  /** The latest cluster map, or `undefined` if the cluster is still at map 1, which comes from the configuration file. */
   readonly clusterMap: string | undefined;
-  /** What the store has voted for (core/consensus/acceptor.ts). */
+  /** The store's votes on cluster maps (core/cluster-map/paxos/acceptor.ts). */
   readonly mapVotes: string | undefined;
   /** The addresses of members that have moved (membership/peer-locator.ts). */
   readonly peerAddresses: string | undefined;
 }
 
-/** The stored identity. `undefined`: the store is empty. Throws IdentityError if it must not be served. */
+/** Reads the identity, or returns `undefined` if the store is empty. Throws IdentityError if the store must not be served. */
 export async function readIdentity(
   deps: { readonly engine: StorageEngine; readonly crc32: Crc32 },
   options: IdentityOptions,
@@ -162,7 +153,7 @@ export async function readIdentity(
     entries++;
     const name = names.find((candidate) => equalBytes(engineKeyOf(candidate), key));
     const payload = openValue(deps.crc32, key, value);
-    // The format is checked first, because a newer one may have names that are unknown here.
+    // Skip unknown names, which may belong to a newer format. The format is checked below.
     if (name !== undefined) present.add(name);
     if (name !== undefined && payload !== undefined) values.set(name, payload);
   }
@@ -170,8 +161,8 @@ export async function readIdentity(
     if (!(await hasEntries(deps.engine, allButIdentity))) return undefined;
     throw new IdentityError(
       'records-without-identity',
-      `the data directory ${options.path} holds records but not whose they are, so it is damaged or was not made by ` +
-        'Kindred. Give the node an empty data directory: it returns as a new replica and is rebuilt from its peers',
+      `the data directory ${options.path} has records but no identity, so it is corrupt or was not created by ` +
+        'Kindred. Start the node with an empty data directory; it will rejoin as a new replica and be rebuilt from its peers',
     );
   }
   const text = (name: IdentityName): string => new TextDecoder().decode(required(values, name, options));
@@ -199,14 +190,14 @@ export async function readIdentity(
   if (present.has('outdated') && flag('outdated')) {
     throw new IdentityError(
       'outdated',
-      `the data directory ${options.path} is older than deletions that the other replicas have since forgotten: served, it ` +
-        'would bring deleted values back. Move it away, and start the node with an empty one: it is rebuilt from its peers',
+      `the data directory ${options.path} missed deletions that the other replicas have since garbage-collected, so serving it ` +
+        'would bring deleted values back. Move it away and start the node with an empty directory to rebuild it from its peers',
     );
   }
   const optional = (name: IdentityName): number => (present.has(name) ? integer(name) : 0);
   const replicaId = integer('replica');
   const inDots = optional('epoch-replica');
-  // The process may have died between the two entries that say so.
+  // Both entries are required, because the process may have crashed between writing them.
   const hasValueFiles = format >= valueFilesFormat && present.has('shared-format');
   return {
     format: hasValueFiles ? integer('shared-format') : format,
@@ -214,7 +205,7 @@ export async function readIdentity(
     writtenFormat: optional('written-format'),
     replicaId,
     epochs: {
-      // An earlier release that gave the store a new id did not know this entry. Then the entry belongs to the store that was copied.
+      // An earlier release may have changed the replica ID without updating `epoch-replica`. Ignore the stale entry in that case.
       replicaId: storeOf(inDots) === storeOf(replicaId) ? inDots : replicaId,
       lease: integer('epoch-lease'),
       floor: integer('epoch-floor'),
@@ -236,7 +227,7 @@ export async function readIdentity(
   };
 }
 
-/** The cluster map of a store that is not being served. `undefined`: it has none, or the map is damaged. Throws EngineError. */
+/** Reads the cluster map of an offline store. Returns `undefined` if the map is missing or corrupt. Throws EngineError. */
 export function readClusterMap(engine: StorageEngine, crc32: Crc32): string | undefined {
   const key = engineKeyOf('cluster-map');
   const value = engine.get(key);
@@ -244,7 +235,7 @@ export function readClusterMap(engine: StorageEngine, crc32: Crc32): string | un
   return payload === undefined ? undefined : new TextDecoder().decode(payload);
 }
 
-/** Whether a node has ever served clients with this store. Throws EngineError. */
+/** Returns true if a node has ever served clients from this store. Throws EngineError. */
 export function hasServed(engine: StorageEngine, crc32: Crc32): boolean {
   const key = engineKeyOf('high-water');
   const value = engine.get(key);
@@ -262,8 +253,8 @@ function requireSame(
   if (stored === configured) return;
   throw new IdentityError(
     code,
-    `the data directory ${options.path} belongs to ${what} ${stored}, and this node is configured for ${what} ${configured}. ` +
-      'Correct the configuration or the path; the data was not touched',
+    `the data directory ${options.path} belongs to ${what} ${stored}, but this node is configured for ${what} ${configured}. ` +
+      'Correct the configuration or the path; the data was not modified',
   );
 }
 
@@ -280,12 +271,11 @@ function required(
 export function corruptIdentity(name: IdentityName, options: IdentityOptions): IdentityError {
   return new IdentityError(
     'damaged',
-    `the identity of the store in ${options.path} is damaged (${name} is missing or fails its checksum). Empty the data ` +
-      'directory and start the node: it returns as a new replica and is rebuilt from its peers',
+    `the identity of the store in ${options.path} is corrupt (${name} is missing or fails its checksum). Empty the data ` +
+      'directory and start the node; it will rejoin as a new replica and be rebuilt from its peers',
   );
 }
 
-/** Whether the store holds anything that a client has written, for this node or for another. */
 export function hasRecordsOrHints(engine: StorageEngine): Promise<boolean> {
   return hasEntries(engine, recordsAndHints);
 }
@@ -299,7 +289,6 @@ function engineKeyOf(name: IdentityName): Uint8Array {
   return Uint8Array.of(prefix, ...new TextEncoder().encode(name));
 }
 
-/** The entry of one name. */
 export function put(crc32: Crc32, name: IdentityName, payload: Uint8Array): EngineOperation {
   const key = engineKeyOf(name);
   return { kind: 'put', key, value: sealValue(crc32, key, payload) };

@@ -25,7 +25,7 @@ beforeEach(() => {
   engine = openMemoryEngine();
 });
 
-/** The same engine again, as after a start of the process. */
+/** Reopens the same engine, as after a restart. */
 function open(
   changes: Partial<IdentityOptions> = {},
   subject: StorageEngine = engine,
@@ -34,7 +34,7 @@ function open(
 }
 
 describe('identity', () => {
-  test('an empty store gets a replica id, and keeps it', async () => {
+  test('an empty store gets a replica ID and keeps it', async () => {
     const first = await open();
     expect(first.replicaId).toBeGreaterThan(0);
     expect((await open()).replicaId).toBe(first.replicaId);
@@ -45,15 +45,15 @@ describe('identity', () => {
     [
       'other-cluster',
       { clusterId: 'green' },
-      'belongs to cluster blue, and this node is configured for cluster green',
+      'belongs to cluster blue, but this node is configured for cluster green',
     ],
-    ['other-node', { nodeId: nodeId('n2') }, 'belongs to node n1, and this node is configured for node n2'],
+    ['other-node', { nodeId: nodeId('n2') }, 'belongs to node n1, but this node is configured for node n2'],
     [
       'other-partition-count',
       { partitionCount: 64 },
-      'partition count 4096, and this node is configured for partition count 64',
+      'partition count 4096, but this node is configured for partition count 64',
     ],
-  ] as const)('%s is refused, naming both sides', async (code, changes, message) => {
+  ] as const)('rejects %s and reports both values', async (code, changes, message) => {
     await open();
     const error = await open(changes).catch((reason: unknown) => reason);
     expect(error).toBeInstanceOf(IdentityError);
@@ -62,7 +62,7 @@ describe('identity', () => {
     await open();
   });
 
-  test('a newer format is refused, saying what to do', async () => {
+  test('rejects a newer format with advice', async () => {
     await open();
     const key = Buffer.from('\0format', 'latin1');
     await engine.write(
@@ -83,7 +83,7 @@ describe('identity', () => {
     });
   });
 
-  test('a store keeps the format that it was raised to, and releases that cannot read it refuse the store', async () => {
+  test('a raised format persists and locks out releases that cannot read it', async () => {
     const store = await open({ newestFormat: 3 });
     expect([store.format, store.writtenFormat]).toEqual([1, 0]);
     await store.raiseFormat(3);
@@ -93,7 +93,7 @@ describe('identity', () => {
     await expect(open({ newestFormat: 2 })).rejects.toMatchObject({ code: 'newer-format' });
   });
 
-  test('with files of large values, earlier releases refuse the store, and peers are told the format without them', async () => {
+  test('value files lock out earlier releases but do not change the format reported to peers', async () => {
     const store = await open();
     await store.raiseFormat(3);
     store.takeValueFiles();
@@ -106,7 +106,7 @@ describe('identity', () => {
     await expect(open({ newestFormat })).rejects.toMatchObject({ code: 'newer-format' });
   });
 
-  test('a store with a cluster map is refused by releases that would place keys by the configuration file', async () => {
+  test('a stored cluster map locks out releases that would place keys by the configuration file', async () => {
     const store = await open();
     await store.saveMapVotes('votes', undefined);
     expect([store.format, store.mapVotes, store.clusterMap]).toEqual([1, 'votes', undefined]);
@@ -116,7 +116,7 @@ describe('identity', () => {
     await expect(open({ newestFormat: 1 })).rejects.toMatchObject({ code: 'newer-format' });
   });
 
-  test('records without an identity are refused', async () => {
+  test('rejects records without an identity', async () => {
     await new RecordStore({ engine, crc32, env }).write(partitionId(5), Buffer.from('k'), Buffer.from('r'), {
       sync: true,
     });
@@ -126,7 +126,7 @@ describe('identity', () => {
     });
   });
 
-  test('any single damaged or missing value is fatal, never a new identity', async () => {
+  test('a corrupt or missing value is fatal and never leads to a new identity', async () => {
     await open();
     const stored: [Uint8Array, Uint8Array][] = [];
     for await (const [key, value] of engine.entries(everything)) stored.push([key, value]);
@@ -139,7 +139,7 @@ describe('identity', () => {
         await expect(open()).rejects.toMatchObject({ code: 'damaged' });
       }
       await engine.write([{ kind: 'delete', key }], { sync: true });
-      // Stores of earlier versions have none, and use the id of the store.
+      // Stores from earlier releases lack this entry and use the store's ID.
       const isOptional = Buffer.from(key).toString('latin1') === '\0epoch-replica';
       if (!isOptional) await expect(open()).rejects.toMatchObject({ code: 'damaged' });
       await engine.write([{ kind: 'put', key, value }], { sync: true });
@@ -149,7 +149,7 @@ describe('identity', () => {
 });
 
 describe('epochs', () => {
-  test('are never handed out twice, however the runs end', async () => {
+  test('never issues an epoch twice, however a run ends', async () => {
     const seen = new Set<number>();
     for (let run = 0; run < 4; run++) {
       const identity = await open();
@@ -164,14 +164,14 @@ describe('epochs', () => {
     expect(Math.min(...seen)).toBe(1);
   });
 
-  test('the lease is stored before any of it is handed out', async () => {
+  test('stores a lease before issuing any of its epochs', async () => {
     const identity = await open();
     const taken: number[] = [];
     for (let i = 0; i < 12_000; i++) {
       await identity.epochs.ensureEpochs();
       taken.push(identity.epochs.nextEpoch());
       if (i % 1000 === 0) {
-        // What a crash at this moment would leave: the next run has to start above everything handed out.
+        // Simulate a crash now. The next run must start above every issued epoch.
         const copy = openMemoryEngine();
         for await (const [key, value] of engine.entries(everything)) {
           await copy.write([{ kind: 'put', key, value }], { sync: true });
@@ -181,7 +181,7 @@ describe('epochs', () => {
     }
   });
 
-  test('are never handed out twice when a lease covers a single one', async () => {
+  test('never issues an epoch twice with a lease size of one', async () => {
     const rare = new FakeEnv();
     rare.rarePaths.add('epoch-lease-of-one');
     const lazy = { ...env, rarePath: rare.rarePath };
@@ -198,7 +198,7 @@ describe('epochs', () => {
     expect(Math.max(...taken)).toBeLessThan(100);
   });
 
-  test('none left: the mistake is noticed, and the next lease comes by itself', async () => {
+  test('throws if no epoch is left, and renews the lease automatically', async () => {
     const identity = await open();
     expect(identity.epochs.epochsLeft).toBe(10_000);
     let last = 0;
@@ -208,7 +208,7 @@ describe('epochs', () => {
     expect(identity.epochs.nextEpoch()).toBe(last + 1);
   });
 
-  /** As if the store had been in use for years. */
+  /** Advances the lease as if the store had been in use for years. */
   async function leasedUpTo(lease: number, name = 'epoch-lease'): Promise<void> {
     const key = Buffer.from(`\0${name}`, 'latin1');
     const payload = Buffer.alloc(8);
@@ -216,7 +216,7 @@ describe('epochs', () => {
     await engine.write([{ kind: 'put', key, value: sealValue(crc32, key, payload) }], { sync: true });
   }
 
-  test('a store that has used up 32 bits of them goes on under another id, in dots alone', async () => {
+  test('switches to another ID in its dots after using 2^32 epochs', async () => {
     const { replicaId } = await open();
     await leasedUpTo(0xffff_fff0);
     const second = await open();
@@ -231,8 +231,8 @@ describe('epochs', () => {
     expect(third.epochs.nextEpoch()).toBeGreaterThan(1);
   });
 
-  test('a store that an earlier release gave a new id names nothing under the old one', async () => {
-    // Releases without `epoch-replica` change `replica` alone, and the copied store may have given out dots since.
+  test('does not issue dots under the old ID after an earlier release assigned a new one', async () => {
+    // Releases without `epoch-replica` change only `replica`, and the original store may have issued more dots since.
     await open();
     const replicaId = 4_711;
     await leasedUpTo(replicaId, 'replica');
@@ -241,19 +241,19 @@ describe('epochs', () => {
     expect(epochs.replica).toBe(replicaId);
   });
 
-  test('a store goes through 1,024 ids, and never takes the first again', async () => {
+  test('cycles through 1,024 IDs and never returns to the first', async () => {
     const { replicaId } = await open();
     const ids = new Set<number>();
     for (let id = replicaId; !ids.has(id); id = nextReplicaId(id)) ids.add(id);
     expect(ids.size).toBe(1_024);
     await leasedUpTo(0xffff_fff0);
     await leasedUpTo([...ids].at(-1) ?? 0, 'epoch-replica');
-    await expect(open()).rejects.toThrow('give the node an empty data directory');
+    await expect(open()).rejects.toThrow('restart the node with an empty data directory');
   });
 
-  test('they are used up while the store is served: no name is given twice, whatever a crash leaves', async () => {
+  test('never reuses an actor if the epochs run out at runtime, even across a crash', async () => {
     await open();
-    // Room for the lease of the start, and for one more.
+    // Leave room for the initial lease and one more.
     await leasedUpTo(0xffff_ffff - 25_000);
     const identity = await open();
     const before = identity.epochs.replica;
@@ -279,7 +279,7 @@ describe('epochs', () => {
 });
 
 describe('the epoch floor', () => {
-  test('stays 0 after clean ends, and after unclean ends without buffered dots', async () => {
+  test('stays 0 after a clean shutdown, or an unclean one without buffered dots', async () => {
     const first = await open();
     await first.markBufferedDots();
     await first.endCleanly();
@@ -287,21 +287,21 @@ describe('the epoch floor', () => {
     expect((await open()).epochs.epochFloor).toBe(0);
   });
 
-  test('rises above every epoch of a run that ended unclean with buffered dots, and never falls again', async () => {
+  test('rises permanently above all used epochs after an unclean shutdown with buffered dots', async () => {
     const first = await open();
     const used = Array.from({ length: 5000 }, () => first.epochs.nextEpoch());
     await first.markBufferedDots();
     const second = await open();
     expect(second.epochs.epochFloor).toBeGreaterThan(Math.max(...used));
     expect(second.epochs.nextEpoch()).toBeGreaterThanOrEqual(second.epochs.epochFloor);
-    // The actors of the first run stay suspect, although the second wrote nothing buffered.
+    // The first run's actors stay retired, although the second run had no buffered writes.
     const third = await open();
     expect(third.epochs.epochFloor).toBe(second.epochs.epochFloor);
     await third.endCleanly();
     expect((await open()).epochs.epochFloor).toBe(second.epochs.epochFloor);
   });
 
-  test('rises above every epoch that was used when it is asked to, also while a lease is renewed', async () => {
+  test('rises above all used epochs on request, even during a lease renewal', async () => {
     const first = await open();
     const used = Array.from({ length: 8_500 }, () => first.epochs.nextEpoch());
     const raised = first.epochs.raiseFloor();
@@ -330,7 +330,7 @@ describe('the epoch floor', () => {
     expect((await open({}, shortened)).epochs.epochFloor).toBeGreaterThan(used);
   });
 
-  test('buffered dots are marked with one synced write per run', async () => {
+  test('records buffered dots with one synced write per run', async () => {
     const syncs: boolean[] = [];
     const counting = Object.assign(Object.create(engine) as StorageEngine, {
       write: (...call: Parameters<StorageEngine['write']>) => {
@@ -347,7 +347,7 @@ describe('the epoch floor', () => {
   });
 });
 
-test('the high-water mark is kept over runs and never goes back', async () => {
+test('the clock watermark persists across runs and never decreases', async () => {
   const first = await open();
   expect(first.highWaterMicros).toBe(0);
   await first.saveHighWater(1_800_000_000_123_456);
@@ -356,8 +356,8 @@ test('the high-water mark is kept over runs and never goes back', async () => {
   expect((await open()).highWaterMicros).toBe(1_800_000_000_123_456);
 });
 
-describe('the mark of the directory', () => {
-  /** The same engine in a directory with these marks, where the next one is `next`. */
+describe('the directory marker', () => {
+  /** Wraps the engine in a directory that has the markers `found` and creates `next`. */
   function marked(found: readonly string[], next: string, order: string[] = []): StorageEngine {
     return Object.assign(Object.create(engine) as StorageEngine, {
       get: engine.get.bind(engine),
@@ -379,18 +379,18 @@ describe('the mark of the directory', () => {
     });
   }
 
-  test('that was left behind is found again: the store is the same', async () => {
+  test('keeps the replica ID if the marker matches', async () => {
     const order: string[] = [];
     const first = await open({}, marked([], 'a', order));
     expect(order).toEqual(['make', 'write', 'settle']);
-    // A crash before the earlier mark was removed leaves both.
+    // A crash before the old marker is removed leaves both.
     const second = await open({}, marked(['other', 'a'], 'b'));
     expect([second.replicaId, second.formerReplicaId]).toEqual([first.replicaId, undefined]);
     expect((await open({}, marked(['b'], 'c'))).replicaId).toBe(first.replicaId);
   });
 
   test.each([[[]], [['b', 'c']]])(
-    '%j in place of it: another replica id, above all epochs',
+    'finding %j instead leads to a new replica ID and higher epochs',
     async (found) => {
       const first = await open({}, marked([], 'a'));
       const epoch = first.epochs.nextEpoch();
@@ -403,13 +403,13 @@ describe('the mark of the directory', () => {
     },
   );
 
-  test('is taken on by a store that had none, and does not matter where there is none', async () => {
+  test('is adopted by a store without one, and ignored by an engine without one', async () => {
     const first = await open();
     expect((await open({}, marked([], 'a'))).replicaId).toBe(first.replicaId);
     expect((await open()).replicaId).toBe(first.replicaId);
   });
 
-  test('is not believed when it is damaged', async () => {
+  test('is not trusted if its entry is corrupt', async () => {
     await open({}, marked([], 'a'));
     await engine.write([{ kind: 'put', key: Buffer.from('\0mark', 'latin1'), value: Uint8Array.of(1) }], {
       sync: true,
@@ -418,9 +418,9 @@ describe('the mark of the directory', () => {
   });
 });
 
-test('a store that was stopped because its peers know more refuses everything, and starts as another replica', async () => {
+test('a rolled-back store rejects all operations and restarts as a new replica', async () => {
   const first = await open();
-  const error = new EngineError('set-back', 'it is');
+  const error = new EngineError('set-back', 'rolled back');
   await first.retire(error);
   await expect(first.saveHighWater(1_800_000_000_000_000)).rejects.toBe(error);
   expect([first.openedAtMark, first.storedMark]).toEqual([0, 0]);
@@ -430,7 +430,7 @@ test('a store that was stopped because its peers know more refuses everything, a
   expect((await open()).replicaId).toBe(second.replicaId);
 });
 
-test('the stored mark is the one on stable storage, not the one on its way', async () => {
+test('storedMark reports the durable watermark, not a pending one', async () => {
   const slow = new ControlledEngine();
   const identity = await open({}, slow);
   slow.hold();

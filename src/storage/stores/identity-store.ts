@@ -1,10 +1,9 @@
 /**
- * The identity of this store, kept inside it, so that a copied, emptied or restored directory cannot pass for another: format
- * version, cluster, node, number of partitions, the layout under which the data were written, replica id, the epochs handed out,
- * the hybrid clock's high-water mark, and how the last run ended. `identity-format.ts` defines the bytes.
+ * A store's identity: its format, cluster, node, partition count, layout, replica ID, epochs, clock watermark and shutdown state.
+ * The identity lives inside the store, so a copied, emptied or restored directory can't pass for the original. See
+ * identity-format.ts for the encoding.
  *
- * A damaged or missing value is fatal. The worst mistake would be a new identity over old data, because a replica that forgets
- * which dots it has handed out hands them out again.
+ * A corrupt or missing value is fatal. Writing a new identity over old data would make the replica issue the same dots again.
  */
 
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
@@ -32,13 +31,13 @@ import {
 } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
-/** The most changes of the layout that a refusal lists. The rest are counted. */
+/** The maximum number of layout changes to list in an error message. */
 const changesShownMax = 5;
 
-/** Another store whose data this store holds. */
+/** The previous identity of a store that has taken a new replica ID. */
 export interface FormerStore {
   readonly replicaId: number;
-  /** The mark that the store had under that id. */
+  /** The watermark that the store had under that ID. */
   readonly mark: number;
 }
 
@@ -48,7 +47,7 @@ export async function openIdentityStore(
   options: IdentityOptions,
 ): Promise<IdentityStore> {
   const stored = await readIdentity(deps, options);
-  // From map 2 on, the map says who owns what, and not the configuration file.
+  // From map 2 on, the cluster map determines placement instead of the configuration file.
   const layout =
     stored?.clusterMap === undefined
       ? layoutToServe(stored?.layout, options, await hasRecordsOrHints(deps.engine))
@@ -76,11 +75,10 @@ export async function openIdentityStore(
   const moved = former.mark !== undefined && mark !== undefined && !mark.found.includes(former.mark);
   const hasForgotten = former.format >= linearizableFormat && (await options.hasForgotten?.()) === true;
   const copied = moved || former.setBack || hasForgotten;
-  // The directory from which this one was copied may have handed out dots since. They are its own: a store with another replica
-  // id can never hand out the same ones, and does not need to know them.
+  // The original directory may have issued more dots since it was copied. A new replica ID rules out collisions with them.
   const previous = copied ? { ...former, ...newIdOver(former, deps.env) } : former;
-  // Dots may have left the last run that are no longer on the disk. Then no earlier actor may be continued, neither in this run
-  // nor in a later one, so the floor is stored. It is the first epoch of a new block, and greater than all that were used.
+  // If the last run may have sent dots that are not on disk, no existing actor may ever issue another dot. Persist a floor at the
+  // first epoch of the new block, which is greater than every epoch used so far.
   const forgotten = deps.engine.tailDropped || (!previous.endedClean && previous.bufferedDots);
   const before = forgotten ? { ...previous.epochs, floor: previous.epochs.lease } : previous.epochs;
   const epochs = nextLease(before, previous.replicaId, deps.env);
@@ -115,7 +113,7 @@ export async function openIdentityStore(
   }
   await deps.engine.write(operations, { sync: true });
   await mark?.settle().catch(() => {
-    // What remains is found and removed at the next opening.
+    // Leftover markers are removed at the next start.
   });
   return new IdentityStore(deps, {
     stored: { ...previous, epochs },
@@ -126,18 +124,16 @@ export async function openIdentityStore(
   });
 }
 
-/** The layout under which a store is opened. */
 interface OpenedLayout {
-  /** The text to store. */
+  /** The serialized layout to store. */
   readonly remember: string;
-  /** Nodes that have to be up under the same layout before it may be stored. Usually there are none. */
+  /** The nodes that must be up with the same layout before it may be stored. Usually empty. */
   readonly witnesses: readonly NodeId[];
 }
 
 /**
- * The layout to remember. Throws IdentityError if the data belong to nodes that do not have them. A node without data may take
- * any layout, but only together with the nodes of the former one. They may have data, and then they do not start under the new
- * layout.
+ * Returns the layout to store. Throws IdentityError if it would assign data to nodes that don't have it. An empty node may adopt
+ * any layout, but only together with the nodes of the previous one, which won't start under the new layout if they have data.
  */
 function layoutToServe(
   written: string | undefined,
@@ -158,10 +154,10 @@ function layoutToServe(
       const more = changes.length > changesShownMax ? `, and ${changes.length - changesShownMax} more` : '';
       throw new IdentityError(
         'other-layout',
-        `the data in ${options.path} were written under another layout: ${shown}${more}. ${partitions} of ` +
-          `${options.partitionCount} partitions would belong to other nodes, and nothing moves their data, so acknowledged keys ` +
-          'would be missing and deleted keys would return. The data were not touched. Stop all nodes, undo the change on each, and start ' +
-          'them again. Members are changed while the cluster runs: see kindred cluster plan --help',
+        `the data in ${options.path} was written under a different layout: ${shown}${more}. ${partitions} of ` +
+          `${options.partitionCount} partitions would be assigned to other nodes without their data, so acknowledged keys ` +
+          'would be missing and deleted keys would return. The data was not modified. Stop all nodes, undo the change on each, and start ' +
+          'them again. To change the members of a running cluster, see kindred cluster plan --help',
       );
     }
   }
@@ -173,8 +169,8 @@ function newId(env: Env): Pick<StoredIdentity, 'replicaId' | 'epochs'> {
 }
 
 /**
- * Creates a new id over the data of another store. Until every peer has judged these data (`forgetFormer`), the node serves
- * nobody. So if this happens twice in a row, nobody has heard of the ids in between.
+ * Assigns a new replica ID to existing data. The node serves no requests until every peer has checked that data (`forgetFormer`).
+ * If the ID changes twice in a row, no peer has seen the intermediate ID, so the original one is kept as the former ID.
  */
 function newIdOver(
   { replicaId, epochs, highWaterMicros, formerReplicaId, formerMark }: StoredIdentity,
@@ -190,15 +186,14 @@ function newIdOver(
 
 export class IdentityStore {
   readonly replicaId: ReplicaId;
-  /** The id with which the directory came, if it was found to be a copy and got another id. */
+  /** The previous replica ID, if the directory was detected as a copy at startup and given a new ID. */
   readonly formerReplicaId: ReplicaId | undefined;
-  /** The clock's mark that the store held when it was opened. */
+  /** The clock watermark at startup. */
   readonly openedAtMark: number;
-  /** The names that this store gives to its writes. */
   readonly epochs: EpochLease;
-  /** How long this store has been served, over all processes. Stored together with the clock's mark. */
+  /** The total time that this store has been served, across restarts. It is persisted with the clock watermark. */
   readonly running: RunningTime;
-  /** The text of the last `savePeerAddresses` before this store was opened. */
+  /** The value that `savePeerAddresses` last stored before this run. */
   readonly peerAddresses: string | undefined;
   readonly #crc32: Crc32;
   readonly #commit: GroupCommit;
@@ -207,7 +202,7 @@ export class IdentityStore {
   #bufferedDots: Promise<void> | undefined;
   #former: FormerStore | undefined;
   #bornMark: number;
-  /** The first mark has not been stored yet. */
+  /** True until the first watermark is stored. */
   #isUnborn: boolean;
   #layout: OpenedLayout | undefined;
   readonly #formatListeners: ((format: number) => void)[] = [];
@@ -244,8 +239,8 @@ export class IdentityStore {
       deps.env,
       { firstId: stored.replicaId, before: opened.epochsBefore, stored: stored.epochs },
       async (epochs) => {
-        // In this order, with the lease last, so that no part of it can make a used epoch look free. Each write is synced,
-        // because a later synced write does not guarantee an earlier batch.
+        // The lease goes last, so that a partial update can't make a used epoch look free. Each write is synced, because a later
+        // synced write doesn't make an earlier batch durable.
         const writes = putEpochs(deps.crc32, epochs).map((operation) =>
           this.#commit.write(operation, { sync: true }),
         );
@@ -264,20 +259,20 @@ export class IdentityStore {
         : { replicaId: stored.formerReplicaId, mark: stored.formerMark };
   }
 
-  /** The other store whose data it holds, until every peer that might know more about them has judged them. */
+  /** The store's previous identity. It is kept until every peer that may know a later state has checked it. */
   get former(): FormerStore | undefined {
     return this.#former;
   }
 
   /**
-   * The first mark of this store. What was meant for the former store of this node has smaller marks. 0: not known. Infinity:
-   * there is none yet, so any known mark belongs to another store.
+   * This store's first watermark. Anything meant for the node's previous store has a lower one. 0 if unknown. Infinity if no
+   * watermark has been stored yet, in which case any known watermark belongs to another store.
    */
   get bornMark(): number {
     return this.#isUnborn ? Number.POSITIVE_INFINITY : this.#bornMark;
   }
 
-  /** Every peer has judged the data that this store had under its former id, so nobody has to be told about it any more. */
+  /** Discards the previous identity. Call this once every peer has checked it. */
   async forgetFormer(): Promise<void> {
     if (this.#former === undefined) return;
     await this.#commit.write(put(this.#crc32, 'former-replica', number64(0)), { sync: true });
@@ -285,39 +280,39 @@ export class IdentityStore {
   }
 
   /**
-   * Nodes that have to be up under the same configuration before this node serves anybody. This node has no data and starts under
-   * another layout than before. The others may have data, which they refuse to serve under this layout.
+   * The nodes that must be up with the same configuration before this node serves requests. This applies when an empty node starts
+   * under a changed layout. The witnesses may have data, in which case they won't start under that layout.
    */
   get layoutWitnesses(): readonly NodeId[] {
     return this.#layout?.witnesses ?? [];
   }
 
-  /** All witnesses are up, so no node has data of the former layout. From now on the store belongs to the present one. */
+  /** Persists the new layout. Call this once all witnesses are up, which proves that no node has data from the old layout. */
   async acceptLayout(): Promise<void> {
     if (this.#layout === undefined || this.#layout.witnesses.length === 0) return;
     await this.#commit.write(putText(this.#crc32, 'layout', this.#layout.remember), { sync: true });
     this.#layout = undefined;
   }
 
-  /** Nothing that the store shares with other nodes has a newer format. */
+  /** The newest format of any data that this store shares with other nodes. */
   get format(): number {
     return this.#format;
   }
 
-  /** The newest format that may be written, as far as this store knows. */
+  /** The newest format that this store knows is safe to write. */
   get writtenFormat(): number {
     return this.#writtenFormat;
   }
 
-  /** From now on the store may contain this format, and releases that cannot read it refuse the directory. */
+  /** Allows the store to contain data in this format. Releases that can't read it will then reject the directory. */
   async raiseFormat(format: number): Promise<void> {
     this.#format = format;
-    // Synced before anything of the new format, because batches reach the disk in the order of the queue.
+    // Batches reach the disk in queue order, so the format number is synced before any data in that format.
     await this.#storeFormat();
     for (const listener of this.#formatListeners) listener(format);
   }
 
-  /** From now on large values may be stored in files of their own, and releases that cannot read them refuse the directory. */
+  /** Allows the store to use value files. Releases that can't read them will then reject the directory. */
   takeValueFiles(): void {
     if (this.#hasValueFiles) return;
     this.#hasValueFiles = true;
@@ -329,45 +324,42 @@ export class IdentityStore {
     const write = (name: IdentityName, format: number): Promise<void> =>
       this.#commit.write(put(this.#crc32, name, number64(format)), { sync: true });
     if (!this.#hasValueFiles) return await write('format', this.#format);
-    // In this order, because the first entry counts only when the second is stored.
+    // The order matters: `shared-format` takes effect only once `format` is stored.
     const shared = write('shared-format', this.#format);
     await Promise.all([shared, write('format', Math.max(this.#format, valueFilesFormat))]);
   }
 
-  /**
-   * Calls the listener with each format that the store switches to, once that is on the disk. Cluster maps may also bring a new
-   * format.
-   */
+  /** Registers a listener that is called after a new format is on disk, including one raised by a cluster map. */
   onFormatStored(listener: (format: number) => void): void {
     this.#formatListeners.push(listener);
   }
 
-  /** Notes that the stores of all members have this format. */
+  /** Records that every member's store has this format. */
   async noteWrittenFormat(format: number): Promise<void> {
     this.#writtenFormat = format;
     await this.#commit.write(put(this.#crc32, 'written-format', number64(format)), { sync: true });
   }
 
-  /** The newest cluster map, as text. `undefined`: map 1, which comes from the configuration file. */
+  /** The latest serialized cluster map, or `undefined` for map 1, which comes from the configuration file. */
   get clusterMap(): string | undefined {
     return this.#clusterMap;
   }
 
   /**
-   * Stores the map after everything that was queued before this call, so that what was accepted under the former map comes first.
-   * `format`: releases that cannot read it must refuse the store from now on (core/layout/map-format.ts).
+   * Stores the map behind all queued writes, so that writes accepted under the previous map reach the disk first. Also raises the
+   * storage format to `format`, which locks out releases that can't read the map (core/cluster-map/map-format.ts).
    */
   async saveClusterMap(text: string, format: number): Promise<void> {
     await this.#saveOfMaps('cluster-map', text, format);
     this.#clusterMap = text;
   }
 
-  /** What this store has voted for, as text, as far as it is stored. */
+  /** This store's persisted votes, serialized. */
   get mapVotes(): string | undefined {
     return this.#mapVotes;
   }
 
-  /** `format`: that of the map in the votes. `undefined`: they contain none. */
+  /** `format` is the storage format of the map in the votes, or `undefined` if they contain no map. */
   async saveMapVotes(text: string, format: number | undefined): Promise<void> {
     await this.#saveOfMaps('map-votes', text, format ?? firstFormat);
     this.#mapVotes = text;
@@ -378,16 +370,16 @@ export class IdentityStore {
     return this.#commit.write(putText(this.#crc32, 'peer-addresses', text), { sync: true });
   }
 
-  /** The greatest hybrid time that was stored, in microseconds; 0 in a new store. */
+  /** The greatest hybrid timestamp saved so far, or 0 in a new store. */
   get highWaterMicros(): number {
     return this.#highWaterMicros;
   }
 
-  /** Brings the hybrid clock's mark to stable storage. A mark that is smaller than the stored one is ignored. */
+  /** Durably stores the hybrid clock's watermark. Ignores a value below the current one. */
   async saveHighWater(micros: number): Promise<void> {
     if (micros <= this.#highWaterMicros) return;
     this.#highWaterMicros = micros;
-    // Queued before the mark, so that they share its fsync. If this fails, the mark fails, too.
+    // Queue this before the watermark so that they share an fsync. If it fails, so does the watermark.
     this.#write('running', number64(this.running.now()));
     if (this.#isUnborn) {
       this.#isUnborn = false;
@@ -398,31 +390,28 @@ export class IdentityStore {
     if (micros > this.#storedMark) this.#storedMark = micros;
   }
 
-  /**
-   * The clock's mark that is certainly on stable storage. Peers remember it, because no later state of this store has a smaller
-   * one.
-   */
+  /** The clock watermark that is known to be durable. Peers remember it, because no later state of this store has a lower one. */
   get storedMark(): number {
     return this.#storedMark;
   }
 
   /**
-   * Stops the store for good, because its peers know a later state of it. Everything is refused with `error` from now on, and the
-   * next start takes a new replica id.
+   * Stops the store because peers have seen a later state of it. Later calls fail with `error`, and the next start takes a new
+   * replica ID.
    */
   async retire(error: EngineError): Promise<void> {
     await this.#commit.stop(error, put(this.#crc32, 'set-back', Uint8Array.of(1)));
   }
 
   /**
-   * Stops the store for good, because its peers have collected deletions of which it knows nothing. Everything is refused with
-   * `error` from now on, and the next start sets the data directory aside.
+   * Stops the store because peers have garbage-collected tombstones that it never received. Later calls fail with `error`, and the
+   * next start quarantines the data directory.
    */
   async outdate(error: EngineError): Promise<void> {
     await this.#commit.stop(error, put(this.#crc32, 'outdated', Uint8Array.of(1)));
   }
 
-  /** Stops the store until the next start, which finds it unchanged. Everything is refused with `error` from now on. */
+  /** Stops the store until the next start, leaving its data unchanged. Later calls fail with `error`. */
   async suspend(error: EngineError): Promise<void> {
     await this.#commit.stop(error, put(this.#crc32, 'ended-clean', Uint8Array.of(0)));
   }
@@ -435,10 +424,7 @@ export class IdentityStore {
     return this.#bufferedDots;
   }
 
-  /**
-   * Called before the engine is closed. Stores what waits, refuses what comes later, and notes that this run left nothing
-   * unsynced.
-   */
+  /** Drains the queue, rejects later writes and records that everything was synced. Call this before closing the engine. */
   async endCleanly(): Promise<void> {
     this.#write('running', number64(this.running.now()));
     await this.#commit.end(put(this.#crc32, 'ended-clean', Uint8Array.of(1)));
@@ -449,7 +435,7 @@ export class IdentityStore {
     await Promise.all([raised, this.#commit.write(putText(this.#crc32, name, text), { sync: true })]);
   }
 
-  /** Queues a value that nobody waits for. If it fails, everything after it in the queue fails, too. */
+  /** Queues a write without waiting for it. If it fails, all later writes fail too. */
   #write(name: IdentityName, payload: Uint8Array): void {
     this.#commit.write(put(this.#crc32, name, payload), { sync: false }).catch(() => undefined);
   }

@@ -5,7 +5,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import { type DataStore, openDataStore } from '../data-store.ts';
 import { linearizableFormat } from './identity-format.ts';
 
-/** What a test looks at stays there. */
+/** Keeps its contents after closing, so that tests can inspect them. */
 class KeptEngine extends ControlledEngine {
   override close(): Promise<void> {
     return Promise.resolve();
@@ -30,10 +30,10 @@ function open(engine: KeptEngine): Promise<DataStore> {
 const place = { replication: 3, partition: partitionId(7) };
 const promise = { round: 5, leader: { store: 9, process: 1_700_000_000_000_000 }, floor: 3 };
 
-/** Where the promise lies: these bytes may not change. */
+/** The promise's engine key, which must not change. */
 const engineKey = Uint8Array.of(8, 3, 0, 7);
 
-test('a promise is there after a restart, and gone when the node has handed the partition over', async () => {
+test('a promise survives a restart and is removed when its partition moves away', async () => {
   const engine = new KeptEngine();
   const store = await open(engine);
   await store.identity.raiseFormat(linearizableFormat);
@@ -51,7 +51,7 @@ test('a promise is there after a restart, and gone when the node has handed the 
   expect(engine.get(engineKey)).toBeUndefined();
 });
 
-test('a store whose promise has rotted has forgotten it, so it votes no more under its replica id', async () => {
+test('a store with a corrupt promise stops voting under its replica ID', async () => {
   const engine = new KeptEngine();
   const store = await open(engine);
   await store.identity.raiseFormat(linearizableFormat);

@@ -1,8 +1,8 @@
 /**
- * The promises of this store to the leaders of linearizable keys (core/linearizable/partition-promise.ts). All of them are also
- * in memory, because every call of a leader needs one.
+ * This store's Paxos promises for linearizable keys (core/linearizable/partition-promise.ts). They are also cached in memory,
+ * because every request from a leader needs one.
  *
- * Engine key: 0x08, N of the buckets as one byte, the partition as two bytes big-endian. These bytes may not change.
+ * Engine key, which must not change: 0x08, replication factor (1 byte), partition (2 bytes, big-endian).
  */
 
 import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
@@ -17,7 +17,7 @@ import type { StoreDependencies } from './store-dependencies.ts';
 
 interface Held {
   promise: PartitionPromise;
-  /** Of the last write. `undefined`: it is already on stable storage. */
+  /** The write in flight, or `undefined` if the promise is already durable. */
   storing: Promise<void> | undefined;
 }
 
@@ -25,8 +25,8 @@ const prefix = 0x08;
 const range = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1) };
 
 /**
- * Whether a promise fails its checksum. Then the store has forgotten what it promised, and must not vote under its replica id any
- * more. Rejects with EngineError.
+ * Returns true if any promise fails its checksum. The store must then stop voting under its current replica ID, because it has lost
+ * a promise. Rejects with EngineError.
  */
 export async function hasForgottenPromises(engine: StorageEngine, crc32: Crc32): Promise<boolean> {
   for await (const [key, value] of engine.entries(range))
@@ -35,8 +35,8 @@ export async function hasForgottenPromises(engine: StorageEngine, crc32: Crc32):
 }
 
 /**
- * Reads all promises. Damaged ones are removed, because the store has a new replica id by then. `format`: that of the store.
- * Below the format of linearizable keys there are no promises. Rejects with EngineError.
+ * Loads all promises. Corrupt ones are deleted, which is safe because the store already has a new replica ID. A store whose
+ * `format` predates linearizable keys has no promises. Rejects with EngineError.
  */
 export async function openPromiseStore(
   deps: Required<Omit<StoreDependencies, 'env'>>,
@@ -62,7 +62,7 @@ export class PromiseStore {
     this.#held = held;
   }
 
-  /** The newest promise, even if it is still being stored. */
+  /** Returns the latest promise, even if it is not durable yet. */
   get(place: KeyPartition): PartitionPromise {
     return this.#held.get(place)?.promise ?? noPromise;
   }
@@ -74,12 +74,12 @@ export class PromiseStore {
     return highest;
   }
 
-  /** Resolves when the newest promise is on stable storage. `undefined`: it already is. Rejects with EngineError. */
+  /** Returns the in-flight write of the latest promise, or `undefined` if it is durable. The write rejects with EngineError. */
   storing(place: KeyPartition): Promise<void> | undefined {
     return this.#held.get(place)?.storing;
   }
 
-  /** Replaces the promise of the partition. Resolves when it is on stable storage. Rejects with EngineError. */
+  /** Durably replaces the partition's promise. Rejects with EngineError. */
   put(place: KeyPartition, promise: PartitionPromise): Promise<void> {
     const { commit, crc32 } = this.#deps;
     const key = engineKeyOf(place);
@@ -91,19 +91,19 @@ export class PromiseStore {
       () => {
         held.storing = undefined;
       },
-      // A failed store refuses everything from then on.
+      // After a failure, the store rejects all further operations.
       () => undefined,
     );
     return storing;
   }
 
-  /** Forgets the promises of a partition that this node no longer owns. Rejects with EngineError. */
+  /** Deletes the promise for a partition that has moved off this node. Rejects with EngineError. */
   async remove(place: KeyPartition): Promise<void> {
     if (!this.#held.delete(place)) return;
     await this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(place) }, { sync: true });
   }
 
-  /** The partitions with a promise, for buckets with this N. */
+  /** Returns the partitions that have a promise for this replication factor. */
   partitionsOf(replication: number): readonly PartitionId[] {
     return this.#held.partitionsOf(replication);
   }

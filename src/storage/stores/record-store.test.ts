@@ -12,7 +12,7 @@ const p7 = partitionId(7);
 const synced = { sync: true };
 const buffered = { sync: false };
 
-/** A memory engine whose writes wait until they are let through, and can be made to fail. */
+/** A memory engine whose writes block until the test releases or fails them. */
 class GatedEngine {
   readonly writes: { readonly operations: readonly EngineOperation[]; readonly sync: boolean }[] = [];
   readonly inner: StorageEngine = openMemoryEngine();
@@ -27,7 +27,7 @@ class GatedEngine {
     },
   });
 
-  /** Waits for the next write and lets it through, or fails it. */
+  /** Waits for the next write, then releases or fails it. */
   async next(error?: EngineError): Promise<void> {
     while (this.#waiting.length === 0) await tick();
     const one = this.#waiting.shift();
@@ -51,7 +51,7 @@ describe('records', () => {
     expect(store.read(p7, bytes('b\0k2'))).toEqual({ kind: 'absent' });
   });
 
-  test('the engine key is 01, the partition big-endian, the record key; this may not change', async () => {
+  test('the engine key stays fixed: 01, the big-endian partition, the record key', async () => {
     await store.write(partitionId(0x1234), bytes('b\0k'), bytes('r'), synced);
     const entries: string[] = [];
     for await (const [key, value] of engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(0xff) })) {
@@ -61,7 +61,7 @@ describe('records', () => {
     expect(entries).toEqual([`01123462006b 72${sum}`]);
   });
 
-  test('every flipped bit of a stored value is damage, reported with the record key', async () => {
+  test('detects every flipped bit in a value and reports the record key', async () => {
     await store.write(p7, bytes('b\0k'), bytes('record'), synced);
     const key = Buffer.from('\x01\x00\x07b\0k', 'latin1');
     const value = engine.get(key) as Uint8Array;
@@ -81,7 +81,7 @@ describe('records', () => {
     expect(store.read(p7, bytes('b\0k')).kind).toBe('found');
   });
 
-  test('a damaged record counts as damaged until it is removed', async () => {
+  test('counts a corrupt record until it is removed', async () => {
     const key = Buffer.from('\x01\x00\x07k', 'latin1');
     await engine.write([{ kind: 'put', key, value: new Uint8Array(3) }], synced);
     expect(store.corruptRecords).toBe(0);
@@ -91,20 +91,20 @@ describe('records', () => {
     expect(store.corruptRecords).toBe(0);
   });
 
-  test.each([0, 1, 3])('a value cut to %s bytes is damage', async (length) => {
+  test.each([0, 1, 3])('a value truncated to %s bytes is corrupt', async (length) => {
     const key = Buffer.from('\x01\x00\x07k', 'latin1');
     await engine.write([{ kind: 'put', key, value: new Uint8Array(length) }], synced);
     expect(store.read(p7, bytes('k'))).toEqual({ kind: 'damaged' });
   });
 
-  test('an intact record under the wrong key is damage', async () => {
+  test('an intact record under the wrong key is corrupt', async () => {
     await store.write(p7, bytes('a'), bytes('of a'), synced);
     const value = engine.get(Buffer.from('\x01\x00\x07a', 'latin1')) as Uint8Array;
     await engine.write([{ kind: 'put', key: Buffer.from('\x01\x00\x07b', 'latin1'), value }], synced);
     expect(store.read(p7, bytes('b'))).toEqual({ kind: 'damaged' });
   });
 
-  test('the entries of a partition are its own, in order, damaged ones included', async () => {
+  test('iterates over one partition in order, including corrupt records', async () => {
     for (const partition of [0, 6, 7, 8, 255, 256, 65_535]) {
       for (const name of ['b', 'a', 'c']) {
         await store.write(partitionId(partition), bytes(name), bytes(`${partition}${name}`), buffered);
@@ -124,7 +124,7 @@ describe('records', () => {
     expect(listed).toEqual(['a=7a', 'b=damaged', 'c=7c', 'a=65535a', 'b=65535b', 'c=65535c']);
   });
 
-  test('an engine that cannot read throws: that is not absence', () => {
+  test('a read error throws instead of reporting the key as absent', () => {
     const failing = Object.assign(Object.create(engine) as StorageEngine, {
       get: () => {
         throw new EngineError('io-error', 'read failed');
@@ -137,7 +137,7 @@ describe('records', () => {
 });
 
 describe('group commit', () => {
-  test('what is queued during one batch is the next; a synced write makes its batch a synced one', async () => {
+  test('writes queued during a batch form the next one, which is synced if any of them is', async () => {
     const gate = new GatedEngine();
     const store = new RecordStore({ engine: gate.engine, crc32, env });
     const first = [
@@ -197,7 +197,7 @@ describe('group commit', () => {
     expect(commit.queuedBytes).toBe(0);
   });
 
-  test('the first failure refuses everything: the batch, the queue, later writes, and reads', async () => {
+  test('the first failure rejects the batch, the queue, later writes and reads', async () => {
     const gate = new GatedEngine();
     const store = new RecordStore({ engine: gate.engine, crc32, env });
     const heard: EngineError[] = [];

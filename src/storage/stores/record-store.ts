@@ -1,7 +1,8 @@
 /**
- * The records of this replica, by partition and record key (bucket, zero byte, key). Records are stored and returned encoded, and
- * core knows what they mean. Engine key: 0x01, partition as two bytes big-endian, record key. So a partition is one range, which
- * can be compared and handed over in order. These bytes may not change.
+ * Stores this replica's encoded records by partition and record key (bucket, zero byte, key).
+ *
+ * Engine key, which must not change: 0x01, partition (2 bytes, big-endian), record key. Each partition is therefore one contiguous
+ * range that anti-entropy and partition transfers can read in order.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -18,19 +19,17 @@ import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
-/** The first byte of every engine key of a record. */
 const recordPrefix = 0x01;
 
-/** `damaged` differs from `absent`: the replica knew something, and has to get it back from its peers. */
+/** Unlike `absent`, `damaged` means that the replica had a record and must recover it from its peers. */
 export type StoredRead =
   | { readonly kind: 'found'; readonly record: Uint8Array }
   | { readonly kind: 'absent' }
   | { readonly kind: 'damaged' };
 
-/** A record in a walk over the store. */
 export type StoredEntry = readonly [recordKey: Uint8Array, read: StoredRead];
 
-/** Some records of one of several partitions. */
+/** Consecutive records from one partition of a multi-partition read. */
 export interface StoredBlock {
   /** The index of the partition. */
   readonly at: number;
@@ -40,9 +39,8 @@ export interface StoredBlock {
 const absent: StoredRead = { kind: 'absent' };
 const corrupt: StoredRead = { kind: 'damaged' };
 const headerLength = 3;
-/** The number of entries after which an iteration lets the rest of the process run. */
+/** The number of entries after which an iterator yields to the event loop. */
 const entriesPerTick = 64;
-/** The most damaged records that are remembered until they are repaired. */
 const corruptKeysMax = 10_000;
 
 export class RecordStore {
@@ -52,7 +50,7 @@ export class RecordStore {
   readonly #commit: GroupCommit;
   readonly #corruptionListeners: ((recordKey: Uint8Array) => void)[] = [];
   #corruptReads = 0;
-  /** The engine keys of records that were found damaged and have not been replaced since. */
+  /** The engine keys of corrupt records that have not been replaced yet. */
   readonly #corruptKeys = new Set<string>();
 
   constructor(deps: StoreDependencies) {
@@ -62,35 +60,32 @@ export class RecordStore {
     this.#commit = deps.commit ?? new GroupCommit({ engine: deps.engine, env: deps.env });
   }
 
-  /** The first failed write. After it, reads and writes are refused with the same error. */
+  /** The first write error. All later reads and writes fail with it. */
   get failure(): EngineError | undefined {
     return this.#commit.failure;
   }
 
-  /** How many reads found a damaged record since the store was opened. */
+  /** The number of reads that have found a corrupt record since startup. */
   get corruptReads(): number {
     return this.#corruptReads;
   }
 
-  /** How many records were found damaged and have not been repaired or removed since, up to 10,000. */
+  /** The number of known corrupt records that have not been repaired or removed, capped at 10,000. */
   get corruptRecords(): number {
     return this.#corruptKeys.size;
   }
 
-  /** Calls `listener` once when the first write fails. Nothing may be acknowledged any more, and the node should exit. */
+  /** Calls `listener` once, when the first write fails. The node must then stop acknowledging writes and should exit. */
   onFailure(listener: (error: EngineError) => void): void {
     this.#commit.onFailure(listener);
   }
 
-  /** Calls `listener` with the record key of every record that is found damaged. */
+  /** Calls `listener` with the record key whenever a read finds a corrupt record. */
   onCorrupt(listener: (recordKey: Uint8Array) => void): void {
     this.#corruptionListeners.push(listener);
   }
 
-  /**
-   * The record as it was last written. The bytes belong to the caller. Throws EngineError, because an I/O error does not mean
-   * `absent`.
-   */
+  /** Returns the last written record, whose bytes the caller owns. An I/O error throws EngineError and never reads as `absent`. */
   read(partition: PartitionId, recordKey: Uint8Array): StoredRead {
     if (this.#commit.failure !== undefined) throw this.#commit.failure;
     const engineKey = engineKeyOf(partition, recordKey);
@@ -99,9 +94,9 @@ export class RecordStore {
   }
 
   /**
-   * Resolves when the record is stored: with `sync` on stable storage, otherwise when it survives the death of this process.
-   * Until then a read may return the old or the new record; src/replica/pending-records.ts keeps the newest. After a rejection
-   * with EngineError everything is refused. The bytes must not change until it resolves.
+   * With `sync`, resolves after the fsync, and otherwise once the record would survive a process crash. Until then, the bytes must
+   * not change, and a read may return the old or the new record (src/replica/pending-records.ts tracks the latest). After an
+   * EngineError, all further operations fail.
    */
   write(
     partition: PartitionId,
@@ -118,8 +113,8 @@ export class RecordStore {
   }
 
   /**
-   * Removes a record for good, as if it had never existed. Only for records that all replicas of the key may forget: see
-   * src/replica/pending-records.ts. Resolves and rejects like `write`.
+   * Removes a record without leaving a tombstone. This is safe only if all replicas of the key may forget the record (see
+   * src/replica/pending-records.ts). Resolves and rejects like `write`.
    */
   remove(partition: PartitionId, recordKey: Uint8Array, options: { readonly sync: boolean }): Promise<void> {
     const key = engineKeyOf(partition, recordKey);
@@ -127,7 +122,7 @@ export class RecordStore {
     return this.#corruptKeys.size === 0 ? removed : this.#replaced(key, removed);
   }
 
-  /** Removes all records of one bucket from a partition, or those of all buckets: see `removeRange`. Rejects with EngineError. */
+  /** Removes a partition's records, optionally for one bucket only. See `removeRange`. Rejects with EngineError. */
   async clear(partition: PartitionId, bucket?: string): Promise<void> {
     const range =
       bucket === undefined
@@ -138,10 +133,7 @@ export class RecordStore {
     for (const name of this.#corruptKeys) if (name >= from && name < to) this.#corruptKeys.delete(name);
   }
 
-  /**
-   * All records of one partition in ascending order of record keys, after the record key `after` if there is one. Shows the state
-   * at the first `next()`.
-   */
+  /** Iterates over a partition in key order, starting after `after` if given. Uses a snapshot taken at the first `next()`. */
   entries(partition: PartitionId, after?: Uint8Array): AsyncIterable<StoredEntry> {
     const from = after === undefined ? partitionStart(partition) : behind(partition, after);
     return this.#walk({ from, to: partitionStart(partition + 1) });
@@ -153,8 +145,8 @@ export class RecordStore {
   }
 
   /**
-   * The records of several partitions from the record key `from` up to, but not including, `to`, in blocks. The partitions
-   * ascend. `expected`: how many records will probably be needed.
+   * Reads the record keys in [`from`, `to`) from several partitions, in blocks. `partitions` must be sorted. `expected` estimates
+   * how many records the caller will consume.
    */
   async *blocksWithin(
     partitions: readonly PartitionId[],
@@ -186,8 +178,7 @@ export class RecordStore {
   }
 
   /**
-   * The record keys of one partition in a range, in ascending order. Shows the state at the first `next()`. Rejects with
-   * EngineError.
+   * Iterates over a partition's keys in a range, in order. Uses a snapshot taken at the first `next()`. Rejects with EngineError.
    */
   async *keysIn(
     partition: PartitionId,
@@ -202,7 +193,6 @@ export class RecordStore {
     }
   }
 
-  /** Whether there are no records at all. Rejects with EngineError. */
   async isEmpty(): Promise<boolean> {
     const all = { from: partitionStart(0), to: partitionStart(65_536), limit: 1 };
     for await (const _ of this.#engine.entries(all)) return false;
@@ -217,7 +207,7 @@ export class RecordStore {
   #open(engineKey: Uint8Array, value: Uint8Array): StoredRead {
     const record = openValue(this.#crc32, engineKey, value);
     if (record !== undefined) {
-      // A walk over an earlier state may find the damage after the repair.
+      // An iterator on an older snapshot may have reported the corruption after it was repaired.
       if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(mapKeyOf(engineKey));
       return { kind: 'found', record };
     }
@@ -234,7 +224,7 @@ function bucketRange(partition: PartitionId, bucket: string): Pick<KeyRange, 'fr
 }
 
 function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
-  assert(partition >= 0 && partition < 65_536, 'partition fits two bytes');
+  assert(partition >= 0 && partition < 65_536, 'the partition must fit in two bytes');
   const key = allocateBytes(headerLength + recordKey.length);
   key[0] = recordPrefix;
   key[1] = partition >> 8;
@@ -243,7 +233,7 @@ function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array 
   return key;
 }
 
-/** The first engine key that can come after that of `recordKey`. */
+/** Returns the smallest engine key that sorts after the key of `recordKey`. */
 function behind(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
   const key = engineKeyOf(partition, recordKey);
   const next = new Uint8Array(key.length + 1);
@@ -251,7 +241,7 @@ function behind(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
   return next;
 }
 
-/** The beginning of a partition's range. For the number after the last partition, the beginning of the next prefix. */
+/** Returns the first engine key of a partition. For partition 65,536, returns the start of the next prefix. */
 function partitionStart(partition: number): Uint8Array {
   return partition === 65_536
     ? Uint8Array.of(recordPrefix + 1, 0, 0)

@@ -3,7 +3,6 @@ import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
 import type { Crc32 } from '../value-envelope.ts';
 
-/** What the stores of one data directory share. */
 export interface StoreDependencies {
   readonly engine: StorageEngine;
   readonly crc32: Crc32;

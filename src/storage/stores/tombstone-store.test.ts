@@ -6,7 +6,7 @@ import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { openTombstoneStore } from './tombstone-store.ts';
 
-test('the entries of records that go are forgotten, wherever they lie, and the others stay', async () => {
+test('removes the matching entries from all partitions and keeps the rest', async () => {
   const [engine, env] = [openMemoryEngine(), systemEnv()];
   const store = await openTombstoneStore({ engine, env, crc32, commit: new GroupCommit({ engine, env }) });
   const digest = new Uint8Array(8);

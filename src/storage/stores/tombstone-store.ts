@@ -1,13 +1,12 @@
 /**
- * The index of tombstones: when each perishable record arrived here, in running time of this store. Engine key: 0x05, partition
- * as two bytes big-endian, record key. Value: running time as eight bytes, then the digest of the record (8 bytes). For each
- * partition in which something was collected, there is also the mark before which hints are refused. Engine key: 0x06, partition.
- * Value: the mark as eight bytes, then a time after which no collected record died, as eight bytes (missing in stores from before
- * 0.1.0). These bytes may not change.
+ * The tombstone index, which records when each tombstone or expiring record arrived, in this store's running time. It also tracks
+ * garbage collection for each partition. These formats must not change:
+ *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes)
+ *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, absent before 0.1.0)
  *
- * The digest binds an entry to its record. The entry is queued before the record, but a power failure may keep one without the
- * other (an engine's log may be cut between two files), and the time of an older tombstone must never count for a newer one. An
- * entry whose digest does not match counts as missing.
+ * An entry is queued before its record, but a power failure may keep either one without the other, because the engine's log can be
+ * cut between two files. An older tombstone's arrival time must never apply to a newer one, so an entry counts as missing unless
+ * its digest matches the record.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -16,12 +15,10 @@ import { number64, readNumber64 } from '../number64.ts';
 import { openValue, sealValue } from '../value-envelope.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
-/** One entry of the index. */
 export interface TombstoneEntry {
   readonly partition: PartitionId;
   readonly recordKey: Uint8Array;
   readonly arrivedAtMs: number;
-  /** The digest of its record. */
   readonly digest: Uint8Array;
 }
 
@@ -29,11 +26,9 @@ const indexPrefix = 0x05;
 const markPrefix = 0x06;
 const headerLength = 3;
 const digestLength = 8;
-/** The entries that a walk reads together. */
 const entriesPerPage = 512;
 const payloadLength = 8 + digestLength;
 
-/** Opens the index. Throws EngineError. */
 export async function openTombstoneStore(deps: Required<StoreDependencies>): Promise<TombstoneStore> {
   const collected = new Map<PartitionId, Collected>();
   const range = { from: Uint8Array.of(markPrefix), to: Uint8Array.of(markPrefix + 1) };
@@ -41,18 +36,18 @@ export async function openTombstoneStore(deps: Required<StoreDependencies>): Pro
     const payload = key.length === headerLength ? openValue(deps.crc32, key, value) : undefined;
     const mark = payload === undefined ? undefined : readNumber64(payload.subarray(0, 8));
     const diedMicros = payload?.length === 16 ? readNumber64(payload.subarray(8)) : undefined;
-    // The entry is damaged. Hints can no longer be told apart there, so none is accepted.
+    // If the entry is corrupt, stale hints can't be recognized, so the partition rejects all hints.
     if (key.length === headerLength)
       collected.set(partitionOfKey(key), { mark: mark ?? unknown, diedMicros: diedMicros ?? unknown });
   }
   return new TombstoneStore(deps, collected);
 }
 
-/** What was collected in a partition. */
+/** The progress of garbage collection in a partition. */
 export interface Collected {
-  /** Hints that were kept before this mark of this store may be older than the collected records. */
+  /** Hints created before this watermark of this store may be older than the collected records. */
   readonly mark: number;
-  /** None of the records died after this time of the hybrid clock, in microseconds. */
+  /** The latest hybrid time at which a collected record was deleted or expired. */
   readonly diedMicros: number;
 }
 
@@ -69,7 +64,7 @@ export class TombstoneStore {
     this.#collected = collected;
   }
 
-  /** Queues an entry. Everything that is queued after it is also stored after it. Rejects with EngineError. */
+  /** Queues an entry, which is stored before any write that is queued later. Rejects with EngineError. */
   put({ partition, recordKey, arrivedAtMs, digest }: TombstoneEntry): Promise<void> {
     const key = keyOf(indexPrefix, partition, recordKey);
     const payload = new Uint8Array(payloadLength);
@@ -79,15 +74,14 @@ export class TombstoneStore {
     return this.#deps.commit.write({ kind: 'put', key, value }, { sync: false });
   }
 
-  /** Removes an entry. Rejects with EngineError. */
   remove(partition: PartitionId, recordKey: Uint8Array): Promise<void> {
     const key = keyOf(indexPrefix, partition, recordKey);
     return this.#deps.commit.write({ kind: 'delete', key }, { sync: false });
   }
 
   /**
-   * Removes all entries that `isGone` names, in one walk, because most partitions have none. Must be called before their records
-   * are removed. Rejects with EngineError.
+   * Removes the entries that match `isGone`. It scans the whole index once, because most partitions have no entries. Must be called
+   * before the records are removed. Rejects with EngineError.
    */
   async forget(isGone: (recordKey: Uint8Array) => boolean, signal?: AbortSignal): Promise<void> {
     let after: Uint8Array | undefined;
@@ -99,7 +93,7 @@ export class TombstoneStore {
     } while (after !== undefined && !signal?.aborted);
   }
 
-  /** When the record with this digest arrived. `undefined`: there is no entry for it. Throws EngineError. */
+  /** Returns the arrival time of the record with this digest, or `undefined` if it has no entry. Throws EngineError. */
   arrivedAtMs(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): number | undefined {
     const key = keyOf(indexPrefix, partition, recordKey);
     const value = this.#deps.engine.get(key);
@@ -108,8 +102,8 @@ export class TombstoneStore {
   }
 
   /**
-   * At most `limit` entries in order after `after` (`undefined`: from the first), and the key of the last one to continue after,
-   * or `undefined` at the end. The arrival of a damaged entry is not known. Rejects with EngineError.
+   * Returns up to `limit` entries after `after`, or from the start if it is `undefined`. `last` is the cursor for the next page, or
+   * `undefined` at the end. Rejects with EngineError.
    */
   async page(
     after: Uint8Array | undefined,
@@ -134,14 +128,13 @@ export class TombstoneStore {
     return { entries, last: undefined };
   }
 
-  /** What was collected in the partition. Zeros: nothing. */
+  /** Returns zeros if nothing has been collected in the partition. */
   collected(partition: PartitionId): Collected {
     return this.#collected.get(partition) ?? nothingCollected;
   }
 
   /**
-   * Queues greater values for a partition. Removals that are queued after this are also stored after it. Applies from now on.
-   * Rejects with EngineError.
+   * Raises a partition's values, effective immediately. They are stored before any removal queued later. Rejects with EngineError.
    */
   raiseCollected(partition: PartitionId, { mark, diedMicros }: Collected): Promise<void> {
     const before = this.collected(partition);
@@ -164,11 +157,10 @@ export class TombstoneStore {
   }
 }
 
-/** An entry in a walk over the index. */
 export interface IndexedTombstone {
   readonly partition: PartitionId;
   readonly recordKey: Uint8Array;
-  /** `undefined`: the entry is damaged. */
+  /** `undefined` if the entry is corrupt. */
   readonly arrivedAtMs: number | undefined;
   readonly digest: Uint8Array | undefined;
 }

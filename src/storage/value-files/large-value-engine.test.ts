@@ -40,7 +40,7 @@ async function sizesOfFiles(): Promise<readonly number[]> {
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
 
 describe('with LevelDB', () => {
-  test('large values lie in files of their own, and small ones do not', async () => {
+  test('stores only large values in value files', async () => {
     await open();
     await engine.write([put('small', Buffer.alloc(999, 1)), put('large', Buffer.alloc(1_000, 2))], {
       sync: true,
@@ -68,7 +68,7 @@ describe('with LevelDB', () => {
     expect(() => engine.get(bytes('large'))).toThrow('EMFILE');
   });
 
-  test('a first start that was broken off leaves no directory of an earlier release', async () => {
+  test('an interrupted first start does not leave a directory that looks like an earlier release', async () => {
     await writeFile(join(path, 'values'), '');
     await expect(open()).rejects.toThrow('opening the store');
     await rm(join(path, 'values'));
@@ -76,7 +76,7 @@ describe('with LevelDB', () => {
     expect(engine.keepLargeValuesApart).toBeDefined();
   });
 
-  test('values that are replaced all the time take about twice their room', async () => {
+  test('frequently overwritten values use about twice their size', async () => {
     await open();
     const keys = Array.from({ length: 50 }, (_, index) => `key-${index}`);
     for (let round = 1; round <= 12; round++)
@@ -87,7 +87,7 @@ describe('with LevelDB', () => {
     for (const key of keys) expect(engine.get(bytes(key))).toEqual(new Uint8Array(2_000).fill(12));
   });
 
-  test('values that are all wanted stay where they are, however small they are', async () => {
+  test('does not move files whose values are all live, however small the values are', async () => {
     await open({ valueBytesMin: 0, fileBytesMax: 1_000 });
     for (let index = 0; index < 300; index++)
       await engine.write([put(`key-${index}`, bytes('tiny'))], { sync: false });
@@ -96,7 +96,7 @@ describe('with LevelDB', () => {
     expect(files.toSorted()).toEqual(files.map((_, index) => `${String(index + 1).padStart(6, '0')}.values`));
   });
 
-  test('a value that is replaced while it is moved stays replaced', async () => {
+  test('moving a value does not undo a concurrent overwrite', async () => {
     await open({ fileBytesMax: 12_000 });
     const random = new SeededRandom(1);
     const last = new Map<string, number>();
@@ -112,7 +112,7 @@ describe('with LevelDB', () => {
     }
   });
 
-  test('deleted values give back their room, though nothing more is written', async () => {
+  test('reclaims the space of deleted values without further writes', async () => {
     let timePasses = (): void => {};
     const every = (_ms: number, task: () => void): Timer => {
       timePasses = task;
@@ -123,11 +123,11 @@ describe('with LevelDB', () => {
     for (const key of keys) await engine.write([put(key, Buffer.alloc(2_000))], { sync: false });
     await engine.removeRange?.(all);
     timePasses();
-    // The last file may still be written.
+    // The last file may still be open for writing.
     await expect.poll(sizesOfFiles).toHaveLength(1);
   });
 
-  test('what a process had half written when it died is given back, and nothing else', async () => {
+  test('reclaims only the partially written data after a crash', async () => {
     await open();
     await engine.write([put('kept', Buffer.alloc(5_000, 1))], { sync: true });
     await engine.close();
@@ -142,7 +142,7 @@ describe('with LevelDB', () => {
     expect(engine.get(bytes('kept'))).toEqual(new Uint8Array(5_000).fill(1));
   });
 
-  test('a value whose file is gone is not absent, and has not the bytes that its checksum needs', async () => {
+  test('a value whose file is missing reads as corrupt, not absent', async () => {
     await open();
     await engine.write([put('lost', Buffer.alloc(5_000, 1))], { sync: true });
     await engine.close();
@@ -151,7 +151,7 @@ describe('with LevelDB', () => {
     expect(engine.get(bytes('lost'))).toEqual(new Uint8Array(0));
   });
 
-  test('a walk shows the values of its moment, though they were replaced and their room is wanted', async () => {
+  test('an iterator sees its snapshot even if the values are overwritten and due for collection', async () => {
     await open();
     const keys = Array.from({ length: 20 }, (_, index) => `key-${index + 10}`);
     await engine.write(
@@ -167,7 +167,7 @@ describe('with LevelDB', () => {
     expect(seen).toEqual(keys);
   });
 
-  test('a directory of an earlier release keeps all values with their keys', async () => {
+  test('a directory from an earlier release keeps all values in the LSM', async () => {
     await open();
     await engine.close();
     await rm(join(path, 'values'), { recursive: true });
@@ -180,12 +180,12 @@ describe('with LevelDB', () => {
 
 const small = { valueBytesMin: 100, fileBytesMax: 500 };
 
-/** An LSM in memory whose machine can lose its power: then it has the state after any write since the last that was synced. */
+/** An in-memory LSM that simulates a power failure by keeping an arbitrary prefix of its unsynced writes. */
 class ForgetfulLsm implements StorageEngine {
   readonly kind = 'lsm';
   readonly tailDropped = false;
   readonly #engine = openMemoryEngine();
-  /** Each write since all was on stable storage. */
+  /** The writes since the last sync. */
   readonly #unsynced: (readonly EngineOperation[])[] = [];
   readonly #synced: (readonly EngineOperation[])[] = [];
 
@@ -226,7 +226,7 @@ class ForgetfulLsm implements StorageEngine {
   }
 }
 
-/** As it is at this moment, while files may be removed. */
+/** Copies a directory while files may be removed from it. */
 function copyOf(folder: string): string {
   const copy = `${folder}-`;
   mkdirSync(copy);
@@ -240,7 +240,7 @@ function copyOf(folder: string): string {
   return copy;
 }
 
-test('after a loss of power every place that the LSM has left leads to its value', async () => {
+test('every pointer that survives a power failure leads to its value', async () => {
   const write = fc.record({
     key: fc.integer({ min: 0, max: 5 }),
     length: fc.integer({ min: 0, max: 400 }),
@@ -259,12 +259,12 @@ test('after a loss of power every place that the LSM has left leads to its value
         const subject = await withLargeValues(lsm, { folder, ...small });
         subject.keepLargeValuesApart?.();
         for (const { key, length, sync } of writes) {
-          // Its length says whether a value is whole.
+          // A value's length shows whether it is complete.
           const value = Buffer.alloc(length + 4, number++);
           value.writeUInt32BE(length);
           await subject.write([put(`key-${key}`, value)], { sync });
         }
-        // The collection may be anywhere in its work.
+        // Garbage collection may be at any stage.
         const [left, files] = [lsm.afterPowerLoss(kept), copyOf(folder)];
         await subject.close();
         lsm = await left;

@@ -1,10 +1,9 @@
 /**
- * An LSM whose large values are stored in files of their own (WiscKey, Lu et al., FAST 2016). Compaction rewrites everything in
- * the LSM some ten times, which is most of the cost of large values. So the LSM stores only the place of each value
- * (value-place.ts).
+ * An LSM that stores large values in separate files (WiscKey, Lu et al., FAST 2016). Compaction rewrites each entry about ten
+ * times, which dominates the cost of large values, so the LSM stores only a pointer (value-place.ts).
  *
- * A place is written when its value is on stable storage. A file is removed when no place in the LSM points to it, even after a
- * loss of power. So a place without a value means damage, and reads like a value that fails its checksum.
+ * A pointer is written only after its value is durable. A file is removed only when no pointer refers to it, even after a power
+ * failure. A dangling pointer therefore means corruption, and reads like a value that fails its checksum.
  */
 
 import type { Timer, Timers } from '../../env/env.ts';
@@ -23,19 +22,18 @@ import { encodePlace, isSamePlace, placeIn } from './value-place.ts';
 import { WriteGate } from './write-gate.ts';
 
 export interface LargeValueOptions {
-  /** The folder of the files. It is created if it does not exist. */
+  /** The directory of the value files, which is created if necessary. */
   readonly folder: string;
   /** Default: 4 KiB. */
   readonly valueBytesMin?: number;
   /** Default: 64 MiB. */
   readonly fileBytesMax?: number;
-  /** Without it, room is freed only when files become full. */
+  /** If omitted, space is reclaimed only when a file fills up. */
   readonly timers?: Pick<Timers, 'every'> | undefined;
 }
 
 type OpenedOptions = LargeValueOptions & Required<Pick<LargeValueOptions, 'valueBytesMin' | 'fileBytesMax'>>;
 type Entry = readonly [Uint8Array, Uint8Array];
-/** An LSM that reads ranges in blocks. */
 type Lsm = StorageEngine & Required<Pick<StorageEngine, 'blocks' | 'removeRange'>>;
 
 const usualValueBytesMin = 4 * 1024;
@@ -45,7 +43,7 @@ const blockBytes = 256 * 1024;
 const lookEveryMs = 60_000;
 const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
 
-/** Adds files of large values to an open LSM, and closes both together. Throws EngineError. */
+/** Wraps an open LSM with value files. Closing the result also closes the LSM. Throws EngineError. */
 export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Promise<StorageEngine> {
   const { folder, valueBytesMin = usualValueBytesMin, fileBytesMax = usualFileBytesMax } = options;
   try {
@@ -66,13 +64,13 @@ class LargeValueEngine implements StorageEngine {
   readonly #state: FailStop;
   readonly #gate = new WriteGate();
   readonly #collection: ValueCollection;
-  /** One promise for each walk, which resolves when the walk has ended. */
+  /** One promise per open iterator, resolved when the iterator finishes. */
   readonly #walks = new Set<Promise<void>>();
   readonly #timer: Timer | undefined;
   /** Whether something was written or deleted since the timer last fired. */
   #hasChanged = false;
   #areApart = false;
-  /** The number of the newest file when values were last collected. */
+  /** The number of the newest file when garbage collection was last triggered. */
   #collectedAt: number;
 
   constructor(lsm: Lsm, files: ValueFiles, options: OpenedOptions) {
@@ -134,7 +132,7 @@ class LargeValueEngine implements StorageEngine {
   readonly #isLarge = (operation: EngineOperation): operation is Extract<EngineOperation, { kind: 'put' }> =>
     operation.kind === 'put' && operation.value.length >= this.#options.valueBytesMin;
 
-  /** Stores large values, and replaces them by their places in the operations. */
+  /** Appends the large values to a file and returns the operations with pointers in their place. */
   async #withPlaces(operations: readonly EngineOperation[]): Promise<readonly EngineOperation[]> {
     const places = (await this.#append(operations.filter(this.#isLarge))).values();
     return operations.map((operation) => {
@@ -188,7 +186,7 @@ class LargeValueEngine implements StorageEngine {
     }
   }
 
-  /** Places are small, but their values may be large, so one block may become several. */
+  /** Resolves pointers to values. The values may be large, so one block may become several. */
   *#resolvedBlocks(at: number, entries: readonly Entry[]): Iterable<readonly EntryBlock[]> {
     let resolved: Entry[] = [];
     let bytes = 0;
@@ -205,10 +203,7 @@ class LargeValueEngine implements StorageEngine {
     if (resolved.length > 0) yield [{ at, entries: resolved }];
   }
 
-  /**
-   * A walk shows the state of one moment, so it may find places that are no longer current. Returns a function that ends the
-   * walk.
-   */
+  /** Registers an iterator, whose snapshot may contain old pointers. Returns a function that unregisters it. */
   #beginWalk(): () => void {
     this.#state.check();
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -226,7 +221,7 @@ class LargeValueEngine implements StorageEngine {
 
   async flush(): Promise<void> {
     this.#state.check();
-    // Large values are already on stable storage.
+    // Large values are already durable.
     await this.#lsm.flush();
   }
 
@@ -242,7 +237,7 @@ class LargeValueEngine implements StorageEngine {
     }
   }
 
-  // ---- what the collection asks ----
+  // ---- garbage collection callbacks ----
 
   #isCurrent({ key, place }: FoundValue): boolean {
     const value = this.#lsm.get(key);
@@ -253,7 +248,7 @@ class LargeValueEngine implements StorageEngine {
   async #currentIn(file: number): Promise<readonly FoundValue[]> {
     const found: FoundValue[] = [];
     for await (const [key, value] of this.#lsm.entries(allKeys)) {
-      // Closing waits for this.
+      // Stop early if the engine is closing, because `close` waits for this scan.
       this.#state.check();
       const place = placeIn(key, value);
       if (place?.file === file) found.push({ key, place });

@@ -1,8 +1,7 @@
 /**
- * Frees the room of values that were replaced or deleted. Whenever a file is full, this checks two older ones, and asks the LSM
- * for each of their values whether it still points there. If less than half of a file is still used, that part is written again,
- * and the file is removed. So values that are replaced all the time take about twice their room. After deletions no file may
- * become full, so one is also checked from time to time, and then the next one at once as long as that frees room.
+ * Reclaims the space of overwritten and deleted values. Whenever a file fills up, the collector examines two older files. If less
+ * than half of a file is live, it rewrites the live values and removes the file, so frequently overwritten values use about twice
+ * their size. Deletions don't fill files, so it also examines one file periodically, and continues for as long as that frees space.
  */
 
 import { EngineError } from '../engine.ts';
@@ -13,17 +12,14 @@ import type { ValuePlace } from './value-place.ts';
 export interface ValueCollectionDependencies {
   readonly files: ValueFiles;
   readonly fileBytesMax: number;
-  /** Whether the value of the key is still at this place. */
+  /** Returns true if the key still points to this value. */
   readonly isCurrent: (found: FoundValue) => boolean;
-  /** All values of a file, according to the LSM. This takes long. */
+  /** Scans the whole LSM for the live values of a file. This is slow. */
   readonly currentIn: (file: number) => Promise<readonly FoundValue[]>;
-  /** Makes each key point to its new place, if it still points to the old one. */
+  /** Updates each key's pointer, unless the key has changed in the meantime. */
   readonly move: (moves: readonly ValueMove[]) => Promise<void>;
-  /**
-   * Resolves when everything written so far would survive a loss of power, and all walks have ended that may need earlier places.
-   */
+  /** Resolves when all previous writes are durable and all iterators that may hold old pointers have finished. */
   readonly unused: () => Promise<void>;
-  /** The engine has failed. */
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -32,19 +28,19 @@ export interface ValueMove {
   readonly to: ValuePlace;
 }
 
-/** If less than this part of a file is still used, that part is written again. */
+/** A file is rewritten if less than this share of it is live. */
 const keptShare = 0.5;
 const looksPerFull = 2;
-/** The bytes that are moved at once, because clients wait while the LSM takes the new places. */
+/** Values are moved in small batches, because client writes block while the pointers are updated. */
 const movedBytes = 1024 * 1024;
 const movedValues = 64;
 
 export class ValueCollection {
   readonly #deps: ValueCollectionDependencies;
-  /** The file that was checked last. */
+  /** The file that was examined last. */
   #last = 0;
   #isStopped = false;
-  /** The number of files that have yet to be checked. */
+  /** The number of files left to examine. */
   #looks = 0;
   #running: Promise<void> = Promise.resolve();
 
@@ -52,12 +48,11 @@ export class ValueCollection {
     this.#deps = dependencies;
   }
 
-  /** A new file was begun. */
   fileFull(): void {
     this.#look(looksPerFull);
   }
 
-  /** Some time has passed in which values may have been deleted. */
+  /** Called periodically if values may have been deleted. */
   timePassed(): void {
     if (this.#looks === 0) this.#look(1);
   }
@@ -75,7 +70,6 @@ export class ValueCollection {
     }
   }
 
-  /** Resolves when nothing is under way. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#running;
@@ -100,7 +94,7 @@ export class ValueCollection {
     return true;
   }
 
-  /** The values that are still used. `undefined`: there are too many to move, or the disk does not return them. */
+  /** Returns the live values of a file, or `undefined` if there are too many to move or the disk can't read them. */
   async #leftOf(file: number): Promise<readonly FoundValue[] | undefined> {
     const { files, fileBytesMax, isCurrent, currentIn } = this.#deps;
     const left: FoundValue[] = [];
@@ -122,10 +116,10 @@ export class ValueCollection {
     }
   }
 
-  /** `undefined`: the disk does not return them. */
+  /** Returns `undefined` if the disk can't read the values. */
   #copiesOf(values: readonly FoundValue[]): readonly LargeValue[] | undefined {
     try {
-      // A damaged value stays damaged, and its readers notice.
+      // A corrupt value is copied as is, so readers still detect the corruption.
       return values.map(({ key, place }) => ({ key, value: this.#deps.files.read(place) }));
     } catch (error) {
       if (isOfDisk(error)) return undefined;
@@ -140,7 +134,7 @@ export class ValueCollection {
   }
 }
 
-/** A bad sector, say. Whoever reads such a value hears of it. The store must not end because its room cannot be freed. */
+/** Returns true for errors such as a bad sector. Reads of the value report them, and they must not stop the store here. */
 function isOfDisk(error: unknown): boolean {
   return error instanceof EngineError || (error as NodeJS.ErrnoException).syscall !== undefined;
 }

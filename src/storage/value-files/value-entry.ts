@@ -1,14 +1,14 @@
 /**
- * How a value is stored in a file: a header, the engine key, and the value. The header has the length of the key (2 bytes) and of
- * the value (4), and the CRC-32 of these and the key (4), all big-endian. The value has a checksum of its own
- * (value-envelope.ts). These bytes may not change.
+ * An entry in a value file is a header, the engine key and the value. The big-endian header holds the key length (2 bytes), the
+ * value length (4) and a CRC-32 of both lengths and the key (4). The value has its own checksum (value-envelope.ts). This format
+ * must not change.
  */
 
 import { crc32 } from '../../env/crc32.ts';
 
 export interface ValueEntry {
   readonly key: Uint8Array;
-  /** From the beginning of the entry. */
+  /** The offset of the value within the entry. */
   readonly valueAt: number;
   readonly valueLength: number;
 }
@@ -16,12 +16,11 @@ export interface ValueEntry {
 const headerBytes = 10;
 const sumAt = 6;
 
-/** The size of a value in a file. */
 export function entryBytes(key: Uint8Array, valueLength: number): number {
   return headerBytes + key.length + valueLength;
 }
 
-/** Header and key. The value follows them. */
+/** Encodes the header and the key, which precede the value. */
 export function entryHead(key: Uint8Array, valueLength: number): Buffer {
   const head = Buffer.allocUnsafe(headerBytes + key.length);
   head.writeUInt16BE(key.length, 0);
@@ -31,7 +30,7 @@ export function entryHead(key: Uint8Array, valueLength: number): Buffer {
   return head;
 }
 
-/** The entry at the beginning of `bytes`. `cut`: the bytes end within its header or key. `damaged`: they are not an entry. */
+/** Parses the entry at the start of `bytes`. Returns `cut` if the header or key is incomplete, and `damaged` if it is invalid. */
 export function entryAt(bytes: Buffer): ValueEntry | 'cut' | 'damaged' {
   if (bytes.length < headerBytes) return 'cut';
   const valueAt = headerBytes + bytes.readUInt16BE(0);

@@ -1,6 +1,6 @@
 /**
- * Files of large values. Each is written from beginning to end, then only read, and finally removed as a whole. The last file may
- * end in values that nobody was told of, because the process died while it wrote them.
+ * Append-only files of large values. A full file is read-only until it is removed. After a crash, the last file may end in values
+ * that were never acknowledged.
  */
 
 import { closeSync, openSync, readSync } from 'node:fs';
@@ -15,27 +15,25 @@ export interface LargeValue {
   readonly value: Uint8Array;
 }
 
-/** What a file says about one of its values. */
 export interface FoundValue {
   readonly key: Uint8Array;
   readonly place: ValuePlace;
 }
 
-/** The file that is being written. */
 interface CurrentFile {
   readonly file: number;
   readonly handle: FileHandle;
   offset: number;
 }
 
-/** A file that cannot be read to its end entry by entry. Its values can still be read by their places. */
+/** Thrown if a file can't be scanned to its end. Its values can still be read through their pointers. */
 export class BrokenFileError extends Error {
   override readonly name = 'BrokenFileError';
 }
 
-/** The most files that are kept open for reading. */
+/** The maximum number of files to keep open for reading. */
 const openMax = 256;
-/** How much is read at once to find the keys of many values, or of one. Both are longer than the longest key. */
+/** The read sizes for scanning small and large values. Both exceed the maximum key length. */
 const windowBytes = { many: 128 * 1024, one: 4 * 1024 };
 const suffix = '.values';
 
@@ -43,7 +41,7 @@ export class ValueFiles {
   readonly #folder: string;
   readonly #fileBytesMax: number;
   readonly #sizes: Map<number, number>;
-  /** The files that are open for reading, the first one opened first. */
+  /** The read descriptors by file number, oldest first. */
   readonly #open = new Map<number, number>();
   #current: CurrentFile | undefined;
   #lastAppend: Promise<unknown> = Promise.resolve();
@@ -56,7 +54,7 @@ export class ValueFiles {
     this.#next = Math.max(0, ...sizes.keys()) + 1;
   }
 
-  /** Creates the folder if it does not exist. `fileBytesMax`: when a file has reached this size, the next one begins. */
+  /** Creates the directory if necessary. A new file is started when the current one reaches `fileBytesMax`. */
   static async open(folder: string, fileBytesMax: number): Promise<ValueFiles> {
     await mkdir(folder, { recursive: true });
     const sizes = new Map<number, number>();
@@ -72,7 +70,7 @@ export class ValueFiles {
     return [...this.#sizes.keys()].filter((file) => file !== this.#current?.file).sort((a, b) => a - b);
   }
 
-  /** Number of the file that was begun last. */
+  /** The number of the newest file. */
   get newest(): number {
     return this.#next - 1;
   }
@@ -81,13 +79,11 @@ export class ValueFiles {
     return [...this.#sizes.values()].reduce((sum, size) => sum + size, 0);
   }
 
-  /**
-   * Returns the places of the values, in their order, when they are on stable storage. After a rejection nothing may be appended.
-   */
+  /** Appends and fsyncs the values, and returns their pointers in order. After a failure, all later appends fail. */
   append(values: readonly LargeValue[]): Promise<readonly ValuePlace[]> {
     const appended = this.#lastAppend.then(() => this.#append(values));
     this.#lastAppend = appended;
-    // The next call is rejected, too.
+    // The next call reports the error too.
     appended.catch(() => undefined);
     return appended;
   }
@@ -111,7 +107,7 @@ export class ValueFiles {
     return places;
   }
 
-  /** The file that is written now, or the next one. */
+  /** Returns the current file, or starts a new one if it is full. */
   async #writable(): Promise<CurrentFile> {
     if (this.#current !== undefined && this.#current.offset < this.#fileBytesMax) return this.#current;
     await this.#current?.handle.close();
@@ -119,12 +115,12 @@ export class ValueFiles {
     const handle = await open(this.#pathOf(file), 'wx');
     this.#sizes.set(file, 0);
     this.#current = { file, handle, offset: 0 };
-    // The name of the file also has to survive a loss of power.
+    // The directory entry must be durable too.
     await syncDirectory(this.#folder);
     return this.#current;
   }
 
-  /** Returns fewer bytes than the place names, or none, if the file ends before. Throws the errors of the file system. */
+  /** Returns a short or empty result if the file is truncated. Throws file system errors. */
   read({ file, offset, length }: ValuePlace): Uint8Array {
     const descriptor = this.#descriptorOf(file);
     if (descriptor === undefined) return new Uint8Array(0);
@@ -138,7 +134,7 @@ export class ValueFiles {
     return bytes;
   }
 
-  /** `undefined`: there is no such file. */
+  /** Returns `undefined` if the file doesn't exist. */
   #descriptorOf(file: number): number | undefined {
     const known = this.#open.get(file);
     if (known !== undefined) return known;
@@ -156,10 +152,7 @@ export class ValueFiles {
     this.#open.delete(file);
   }
 
-  /**
-   * The values of a complete file, some at a time, in the order in which they were written. Rejects with BrokenFileError at the
-   * end of a broken file.
-   */
+  /** Scans a complete file in order and yields its values in batches. Rejects with BrokenFileError at an unreadable entry. */
   async *valuesIn(file: number): AsyncIterable<readonly FoundValue[]> {
     const handle = await open(this.#pathOf(file), 'r');
     try {
@@ -187,7 +180,7 @@ export class ValueFiles {
     await rm(this.#pathOf(file), { force: true });
   }
 
-  /** Must be called when nothing is appended any more. */
+  /** Must not be called until appends have stopped. */
   async close(): Promise<void> {
     for (const file of [...this.#open.keys()]) this.#close(file);
     await this.#lastAppend.catch(() => undefined);
@@ -200,7 +193,7 @@ export class ValueFiles {
   }
 }
 
-/** The entries whose keys are in `window`, which was read from `offset`. `end`: where the next entry begins. */
+/** Returns the entries whose keys are in `window`, which was read at `offset`. `end` is the offset of the next entry. */
 function valuesAt(
   window: Buffer,
   file: number,
@@ -212,14 +205,14 @@ function valuesAt(
     const entry = entryAt(window.subarray(at));
     if (typeof entry === 'string') break;
     const place = { file, offset: offset + at + entry.valueAt, length: entry.valueLength };
-    // Copied, so that the rest of the window is not kept.
+    // Copy the key so that the window can be freed.
     values.push({ key: Uint8Array.from(entry.key), place });
     at += entry.valueAt + entry.valueLength;
   }
   return { values, end: offset + at };
 }
 
-/** A full disk may take a part of the bytes, and report the error only at the next write. */
+/** Retries short writes. A full disk may accept some of the bytes and report the error only on the next write. */
 async function writeAll(handle: FileHandle, pieces: readonly Uint8Array[], offset: number): Promise<void> {
   let rest = pieces;
   let at = offset;
@@ -230,7 +223,7 @@ async function writeAll(handle: FileHandle, pieces: readonly Uint8Array[], offse
   }
 }
 
-/** The pieces without their first `bytes`. */
+/** Drops the first `bytes` bytes from the pieces. */
 function behind(pieces: readonly Uint8Array[], bytes: number): readonly Uint8Array[] {
   let left = bytes;
   for (const [index, piece] of pieces.entries()) {

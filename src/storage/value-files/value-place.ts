@@ -1,13 +1,12 @@
 /**
- * The place of a large value, which the LSM stores instead of the value: number of the file (4 bytes), offset in it (6), length
- * (4), and the inverted CRC-32 of the engine key and these (4), all big-endian. A value that `sealValue` made cannot end like
- * this, because its checksum is not inverted. These bytes may not change.
+ * The pointer that the LSM stores in place of a large value: the file number (4 bytes), offset (6), length (4), and the inverted
+ * CRC-32 of the engine key and those fields (4), all big-endian. The inversion distinguishes a pointer from a value that
+ * `sealValue` produced. This format must not change.
  */
 
 import { crc32 } from '../../env/crc32.ts';
 
 export interface ValuePlace {
-  /** Number of the file. */
   readonly file: number;
   readonly offset: number;
   readonly length: number;
@@ -16,7 +15,6 @@ export interface ValuePlace {
 const sumAt = 14;
 const placeBytes = 18;
 
-/** What the LSM stores under `key` instead of the value. */
 export function encodePlace(key: Uint8Array, { file, offset, length }: ValuePlace): Uint8Array {
   const bytes = Buffer.alloc(placeBytes);
   bytes.writeUInt32BE(file, 0);
@@ -26,7 +24,7 @@ export function encodePlace(key: Uint8Array, { file, offset, length }: ValuePlac
   return new Uint8Array(bytes.buffer, bytes.byteOffset, placeBytes);
 }
 
-/** The place that `value` stands for. `undefined`: it is itself a value. */
+/** Decodes a pointer, or returns `undefined` if `value` is an ordinary value. */
 export function placeIn(key: Uint8Array, value: Uint8Array): ValuePlace | undefined {
   if (value.length !== placeBytes) return undefined;
   const bytes = Buffer.from(value.buffer, value.byteOffset, placeBytes);

@@ -1,4 +1,4 @@
-/** Allows many writers at the same time, or a single one. */
+/** A lock that admits either many concurrent writers or one exclusive writer. */
 
 export class WriteGate {
   #writing = 0;
@@ -6,7 +6,7 @@ export class WriteGate {
   #alone: Promise<void> | undefined;
   readonly #waiting: (() => void)[] = [];
 
-  /** Runs a short task. */
+  /** Runs a short task concurrently with other writers. */
   async write<Result>(task: () => Promise<Result>): Promise<Result> {
     while (this.#alone !== undefined) await this.#alone;
     this.#writing++;
@@ -18,7 +18,7 @@ export class WriteGate {
     }
   }
 
-  /** Runs a removal, which may take long. `alone` waits for its end, and allows others to write meanwhile. */
+  /** Runs a potentially long removal. `alone` waits for it to finish, but doesn't block other writers while waiting. */
   async remove(task: () => Promise<void>): Promise<void> {
     while (this.#alone !== undefined) await this.#alone;
     this.#removing++;
@@ -30,7 +30,7 @@ export class WriteGate {
     }
   }
 
-  /** Runs the task while nobody else writes. Only one such task runs at a time. */
+  /** Runs a task with exclusive access. Only one such task runs at a time. */
   async alone(task: () => Promise<void>): Promise<void> {
     while (this.#removing > 0) await this.#change();
     const { promise, resolve } = Promise.withResolvers<void>();
@@ -44,7 +44,7 @@ export class WriteGate {
     }
   }
 
-  /** Resolves when nobody writes. */
+  /** Resolves when no task is running. */
   async idle(): Promise<void> {
     while (this.#writing + this.#removing > 0 || this.#alone !== undefined)
       await (this.#alone ?? this.#change());

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { accept, decodeVotes, encodeVotes, prepare, votesOn, withVote } from './acceptor.ts';
 
-test('votes on several maps are kept until the node has a newer map, and an earlier release reads the first ones', () => {
+test('keeps votes on several maps until they are obsolete, in a format that earlier releases can read', () => {
   const next = accept(votesOn(8, []), 5, 'next').state;
   const recovered = prepare(votesOn(8_000_000, []), 6).state;
   const both = withVote(withVote([], recovered, 7), next, 7);
@@ -13,7 +13,7 @@ test('votes on several maps are kept until the node has a newer map, and an earl
   expect(withVote(both, later, 8).map(({ number }) => number)).toEqual([9, 8_000_000]);
 });
 
-test('votes that an earlier release has stored are read, and damaged ones are none', () => {
+test('reads votes from an earlier release and rejects corrupt ones', () => {
   const stored = '{"number":4,"promised":7,"accepted":{"ballot":7,"map":"m"}}';
   expect(decodeVotes(stored)).toEqual([{ number: 4, promised: 7, accepted: { ballot: 7, map: 'm' } }]);
   for (const text of ['', 'null', '{}', '{"number":4,"promised":7,"others":[{}]}'])

@@ -1,36 +1,30 @@
-/**
- * The voting side of Paxos. Each number of a map has its own votes. The caller stores the state after a vote before anybody
- * learns of the vote.
- */
+/** The Paxos acceptor, with one instance per map version. The caller must persist the new state before it sends a vote. */
 
-/** A map that was accepted, as text, and the ballot under which that happened. */
+/** A serialized map and the ballot under which it was accepted. */
 export interface AcceptedMap {
   readonly ballot: number;
   readonly map: string;
 }
 
 export interface AcceptorState {
-  /** The number of the map that is voted on. */
+  /** The map version being voted on. */
   readonly number: number;
-  /** No smaller ballot gets a vote. 0: none has been promised. */
+  /** The highest promised ballot, or 0 if there is none. */
   readonly promised: number;
   readonly accepted: AcceptedMap | undefined;
 }
 
 export interface Vote {
   readonly granted: boolean;
-  /** The same object as before if nothing has changed. */
+  /** The same object as the input state if nothing changed. */
   readonly state: AcceptorState;
 }
 
-/** The votes on the map with this number. */
 export function votesOn(number: number, votes: readonly AcceptorState[]): AcceptorState {
   return votes.find((state) => state.number === number) ?? { number, promised: 0, accepted: undefined };
 }
 
-/**
- * All votes after a new one. `present`: the number of the map in use. Votes on that map or earlier ones do not matter any more.
- */
+/** Returns the votes updated with `state`, discarding those on the current map version (`present`) or earlier ones. */
 export function withVote(
   votes: readonly AcceptorState[],
   state: AcceptorState,
@@ -41,10 +35,10 @@ export function withVote(
   );
 }
 
-/** Asks for the promise to accept nothing under a smaller ballot. */
+/** Handles a request for a promise to reject all lower ballots. */
 export function prepare(state: AcceptorState, ballot: number): Vote {
   if (ballot < state.promised) return { granted: false, state };
-  // Either the same question again, or the proposer's own ballot, which it promised to itself before it used it.
+  // This is either a retry or the proposer's own ballot, which it promised to itself before using it.
   if (ballot === state.promised) return { granted: true, state };
   return { granted: true, state: { ...state, promised: ballot } };
 }
@@ -56,12 +50,12 @@ export function accept(state: AcceptorState, ballot: number, map: string): Vote 
   return { granted: true, state: { ...state, promised: ballot, accepted: { ballot, map } } };
 }
 
-/** These names may not change: the text is stored. Earlier releases read the first votes, and know no others. */
+/** The property names are stored on disk and must not change. Earlier releases read only the first vote and ignore `others`. */
 export function encodeVotes([first, ...others]: readonly AcceptorState[]): string {
   return JSON.stringify({ ...first, ...(others.length > 0 && { others }) });
 }
 
-/** `undefined`: the text holds no votes. */
+/** Returns `undefined` if the text is invalid. */
 export function decodeVotes(text: string): readonly AcceptorState[] | undefined {
   let stored: AcceptorState & { readonly others?: readonly AcceptorState[] };
   try {

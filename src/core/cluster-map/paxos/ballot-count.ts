@@ -1,6 +1,6 @@
 /**
- * The proposing side of Paxos: one ballot for one map. It first collects promises, and then proposes the accepted map with the
- * greatest ballot, because that map may already have been decided. Only if there is none does it propose its own.
+ * The Paxos proposer's state for one ballot. After collecting promises, it proposes the accepted map with the highest ballot,
+ * because that map may already have been chosen. It proposes its own map only if no voter has accepted one.
  */
 
 import type { NodeId } from '../../identity.ts';
@@ -8,9 +8,7 @@ import type { AcceptedMap } from './acceptor.ts';
 import { type Electorate, mayVote } from './voters.ts';
 
 export type BallotStep =
-  /** Ask voters for their promise. */
   | { readonly kind: 'prepare' }
-  /** Ask voters to accept this map. */
   | { readonly kind: 'accept'; readonly map: string }
   | { readonly kind: 'decided'; readonly map: string };
 
@@ -22,7 +20,7 @@ export class BallotCount {
   readonly #accepts = new Set<NodeId>();
   #map: string | undefined;
 
-  /** `own`: the map to propose if no other one may have been decided. */
+  /** `own` is the map to propose if no voter has accepted another. */
   constructor(ballot: number, electorate: Electorate, own: string) {
     this.ballot = ballot;
     this.#electorate = electorate;
@@ -35,9 +33,9 @@ export class BallotCount {
     return { kind: isDecided ? 'decided' : 'accept', map: this.#map };
   }
 
-  /** A store has promised this ballot. `accepted`: what it had accepted before. */
+  /** Records a promise, along with any map that the voter had already accepted. */
   promised(node: NodeId, store: number, accepted: AcceptedMap | undefined): void {
-    // Late promises change nothing: the map has been chosen.
+    // Ignore late promises, because the map to propose is already fixed.
     if (this.#map !== undefined || !mayVote(this.#electorate, node, store)) return;
     this.#promises.set(node, accepted);
     if (this.#promises.size < this.#electorate.needed) return;
@@ -48,7 +46,7 @@ export class BallotCount {
     this.#map = newest?.map ?? this.#own;
   }
 
-  /** A store has accepted the map of this ballot. */
+  /** Records that a voter accepted this ballot's map. */
   accepted(node: NodeId, store: number): void {
     if (this.#map !== undefined && mayVote(this.#electorate, node, store)) this.#accepts.add(node);
   }

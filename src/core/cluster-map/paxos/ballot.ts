@@ -1,35 +1,34 @@
 /**
- * Ballots of Paxos. Two proposers never use the same one, and one proposer uses each only once.
- *
- * From its high to its low digits a ballot has a round, a part of the id of the proposer's data store, and the place of its node among the
- * members. The place tells nodes apart. The store tells a node with a new disk from the same node before, whose ballots are forgotten.
+ * Generates unique Paxos ballots. From most to least significant, a ballot consists of a round counter, part of the proposer's
+ * replica ID, and the node's index among the members. The index distinguishes nodes. The replica ID distinguishes a node with a new
+ * disk from its previous store, whose ballots it has forgotten.
  */
 
 import { assert } from '../../assert.ts';
 import type { NodeId } from '../../identity.ts';
 import { memberCountMax } from '../../layout/layout.ts';
 
-/** Twice as many, because during a change both joining and leaving nodes are members. */
+/** Doubled because both joining and leaving nodes are members during a change. */
 const places = 2 * memberCountMax;
 const stores = 2 ** 16;
 const ballotsPerRound = places * stores;
 
 export interface Proposer {
   readonly node: NodeId;
-  /** The replica id of its store. */
+  /** The replica ID of the proposer's store. */
   readonly store: number;
 }
 
-/** The proposer's smallest ballot in the first round in which no ballot is known. `members`: sorted by id. */
+/** Returns the proposer's ballot in the round after that of `greatest`. `members` must be sorted by ID. */
 export function ballotAbove(
   greatest: number,
   { node, store }: Proposer,
   members: readonly { readonly id: NodeId }[],
 ): number {
   const place = members.findIndex(({ id }) => id === node);
-  assert(place >= 0 && place < places, 'only members propose');
+  assert(place >= 0 && place < places, 'only members can propose a map');
   const round = Math.floor(greatest / ballotsPerRound) + 1;
   const ballot = round * ballotsPerRound + (store % stores) * places + place;
-  assert(Number.isSafeInteger(ballot), 'there are 67 million rounds for each map');
+  assert(Number.isSafeInteger(ballot), 'exceeded the limit of 67 million rounds for one map');
   return ballot;
 }

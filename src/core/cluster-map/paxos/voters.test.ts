@@ -4,7 +4,7 @@ import type { MapMember, VoterEntry } from '../cluster-map.ts';
 import { ballotAbove } from './ballot.ts';
 import { chooseVoters, electorateOf, mayVote } from './voters.ts';
 
-/** `n1a`: node n1 in zone a. */
+/** `n1a` means node n1 in zone a. */
 const membersOf = (text: string): MapMember[] =>
   text.split(' ').map((name) => ({
     id: nodeId(name.slice(0, 2)),
@@ -25,19 +25,19 @@ test.each([
   ['n1a n2a n3a n4b n5c', 'n1 n2 n3 n4 n5'],
   ['n1a n2a n3b n4c', 'n1 n3 n4'],
   ['n1a n2a n3a n4b', 'n1 n2 n4'],
-])('of %s the deciders are %s', (members, voters) => {
+])('members %s get the voters %s', (members, voters) => {
   const chosen = chooseVoters({ members: membersOf(members), before: [], storeOf, lost: [] });
   expect(chosen.map(({ node }) => node).join(' ')).toBe(voters);
 });
 
-test('where few stores are known, the deciders are still an odd number', () => {
+test('chooses an odd number of voters even if few stores are known', () => {
   const known = (node: string): number | undefined => (node > 'n3' ? storeOf(node) : undefined);
   const members = membersOf('n1a n2b n3c n4d n5e');
   const chosen = chooseVoters({ members, before: [], storeOf: known, lost: [] });
   expect(chosen).toEqual([voter('n4')]);
 });
 
-test('deciders stay, unless their store is lost or was replaced by one that nobody knows yet', () => {
+test('keeps the previous voters unless their stores are lost or replaced', () => {
   const members = membersOf('n1a n2b n3c n4d');
   const before = [voter('n2'), voter('n3'), voter('n4')];
   const chosen = (changes: Partial<Parameters<typeof chooseVoters>[0]>): readonly VoterEntry[] =>
@@ -49,7 +49,7 @@ test('deciders stay, unless their store is lost or was replaced by one that nobo
   expect(replaced).toEqual([voter('n1'), voter('n2'), voter('n4')]);
 });
 
-test('all members vote on map 2, whatever their store, and later the stores that the map names', () => {
+test('all members vote on map 2, and only the named stores vote on later maps', () => {
   const present = { members: membersOf('n1a n2b n3c'), buckets: [] };
   const first = electorateOf({ present, change: undefined, deciders: [] });
   expect(first.needed).toBe(3);
@@ -66,7 +66,7 @@ test('all members vote on map 2, whatever their store, and later the stores that
   expect(mayVote(electorateOf({ ...alone, deciders: [voter('n1')] }), nodeId('n1'), 77)).toBe(true);
 });
 
-test('no two stores use the same ballot, and each later one is greater', () => {
+test('ballots are unique across stores and always increase', () => {
   const members = membersOf('n1a n2b n3c');
   const ballots = new Set<number>();
   let greatest = 0;

@@ -1,9 +1,9 @@
 /**
- * Who decides the next cluster map. Deciders are data stores and not nodes: a node with an empty disk has forgotten what it voted for, so
- * it has no vote until a later map names its new store.
+ * Determines who votes on the next cluster map. Voters are stores, not nodes. A node with an empty disk has forgotten its votes, so
+ * it can't vote until a later map names its new store.
  *
- * Map 1 knows no stores. The vote on map 2 needs every member, so one that has forgotten its vote cannot help to decide another map 2. Only
- * members that the proposed map declares lost are left out, as long as a majority remains: two majorities share a member.
+ * Map 1 names no stores, so the vote on map 2 must be unanimous. That keeps a member that forgot its vote from helping to choose a
+ * different map 2. Members that the proposal declares lost are excluded as long as a majority remains, since majorities overlap.
  */
 
 import { quorumOf } from '../../coordinator/consistency-level.ts';
@@ -12,34 +12,31 @@ import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../
 
 export interface Voter {
   readonly node: NodeId;
-  /** The replica id of its store. `undefined`: any store of the node may vote. */
+  /** The replica ID of the voter's store, or `undefined` if any store of the node may vote. */
   readonly store: number | undefined;
 }
 
 export interface Electorate {
   readonly voters: readonly Voter[];
-  /** How many of them have to agree. */
+  /** The number of votes required. */
   readonly needed: number;
 }
 
-/** Who decides the map after `present`. `lost`: the members that the proposed map declares lost. */
+/** Returns the voters for the map after `present`. `lost` lists the members that the proposed map declares lost. */
 export function electorateOf(
   present: Pick<ClusterMap, 'present' | 'change' | 'deciders'>,
   lost: readonly NodeId[] = [],
 ): Electorate {
   const { deciders: voterIds } = present;
   const members = membersOf(present);
-  // A single member may have moved to another disk, and nobody else could ever name its new store.
+  // A single member is exempt, because if it moved to a new disk, no other voter could name its new store.
   if (voterIds.length > 0 && members.length > 1)
     return { voters: voterIds, needed: quorumOf(voterIds.length) };
   const { voters } = survivorsOf(present, lost);
   return { voters, needed: Math.max(voters.length, quorumOf(members.length)) };
 }
 
-/**
- * Who decides the map that recovers the cluster (`recovered-map.ts`): every member that is not lost has to agree, whatever its
- * store.
- */
+/** Returns the voters for a recovery (`recovered-map.ts`). Every surviving member must agree, whichever store it has. */
 export function survivorsOf(
   present: Pick<ClusterMap, 'present' | 'change'>,
   lost: readonly NodeId[],
@@ -54,27 +51,24 @@ export function mayVote({ voters }: Electorate, node: NodeId, store: number): bo
   return voters.some((voter) => voter.node === node && (voter.store ?? store) === store);
 }
 
-/** An odd number, so that a majority survives as many failures as possible. */
+/** Returns an odd number, because an even one tolerates no additional failure. */
 function voterCount(members: number): number {
   if (members <= 2) return 1;
   return members <= 4 ? 3 : 5;
 }
 
 export interface VoterChoice {
-  /** The members that own keys under the new map. Members that join or leave do not decide. */
+  /** The members that own keys under the new map. Joining and leaving members don't vote. */
   readonly members: readonly MapMember[];
-  /** The deciders of the former map. */
+  /** The voters of the previous map. */
   readonly before: readonly VoterEntry[];
-  /** The replica id of a member's store. `undefined`: the member is down, and not known. */
+  /** Returns the replica ID of a member's store, or `undefined` if the member is down. */
   readonly storeOf: (node: NodeId) => number | undefined;
-  /** Stores that may not decide. */
+  /** Stores that may not vote. */
   readonly lost: readonly number[];
 }
 
-/**
- * The deciders that a new map names, sorted by node. They are in different zones if possible, and those of the former map are
- * preferred.
- */
+/** Chooses the voters for a new map, sorted by node. It spreads them across zones and prefers the previous voters. */
 export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): readonly VoterEntry[] {
   const candidates: { readonly zone: string; readonly wasVoter: boolean; readonly voter: VoterEntry }[] = [];
   for (const { id, zone } of members) {
@@ -93,7 +87,7 @@ export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): r
     const inNewZone = left.find(({ zone }) => chosen.every((other) => other.zone !== zone));
     chosen.push((inNewZone ?? left[0]) as (typeof candidates)[number]);
   }
-  // An even number would only add one more that has to agree.
+  // An even count would only enlarge the majority.
   if (chosen.length % 2 === 0) chosen.pop();
   return chosen.map(({ voter }) => voter).sort((a, b) => (a.node < b.node ? -1 : 1));
 }

@@ -1,9 +1,9 @@
 /**
- * Checks an LMDB file before LMDB maps it. LMDB has no checksums and trusts every page number, offset and length. One flipped bit
- * can end the process with a signal, lead a search astray, or hand out a page twice. So the structure is checked here first: the
- * two meta pages agree, every page of both trees is well-formed, keys ascend, counters match, and no page is used twice, or both
- * free and used. A flipped bit inside a key or a value that does not change the order is not noticed here, but the checksum of
- * each value finds it. Format: mdb.c of LMDB 0.9.90 (data version 2), as lmdb-js ships it.
+ * Verifies an LMDB file before LMDB maps it. LMDB has no checksums and trusts every page number, offset and length, so one flipped
+ * bit can crash the process, misdirect a search or allocate a page twice. This check verifies that the meta pages agree, the pages
+ * of both trees are well-formed, keys are sorted, counters match, and no page is used twice or is both free and used. Bit flips
+ * that preserve the key order are left to the value checksums. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped in
+ * lmdb-js.
  */
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
@@ -37,7 +37,7 @@ interface Meta {
   readonly transaction: number;
 }
 
-/** Throws EngineError `damaged` with what is wrong. `pages: false` checks only the meta pages. */
+/** Throws EngineError `damaged` if the file is corrupt. With `pages: false`, checks only the meta pages. */
 export async function checkBtreeFile(path: string, options: { readonly pages: boolean }): Promise<void> {
   const file = openIfThere(path);
   if (file === undefined) return;
@@ -81,11 +81,11 @@ class BtreeCheck {
   }
 
   #newestMeta(): Meta {
-    // Page 0 contains the page size. With a wrong size, page 1 cannot be read.
+    // Page 0 holds the page size, which is needed to locate page 1.
     const first = this.#metaAt(0, 0);
     const second = this.#metaAt(1, first.pageLength);
     const difference = Math.abs(first.transaction - second.transaction);
-    // Transaction n writes meta page n modulo 2, so the two pages have neighbouring numbers. In a new file both are zero.
+    // Transaction n writes meta page n mod 2, so the two transaction numbers are consecutive. In a new file, both are zero.
     const inTurn = difference === 1 && first.transaction % 2 === 0 && second.transaction % 2 === 1;
     const justMade = first.transaction === 0 && second.transaction === 0;
     if (first.pageLength !== second.pageLength || !(inTurn || justMade))
@@ -102,7 +102,7 @@ class BtreeCheck {
       page.readUInt16LE(18) === pageFlags.meta &&
       page.readUInt32LE(headerLength) === metaMagic &&
       page.readUInt32LE(headerLength + 4) === dataVersion &&
-      page.readUInt16LE(headerLength + 28) === 8 && // MDB_INTEGERKEY, the free list's
+      page.readUInt16LE(headerLength + 28) === 8 && // MDB_INTEGERKEY, the free list's flag
       page.readUInt16LE(headerLength + 76) === 0 &&
       [4096, 8192, 16384, 32768, 65536].includes(pageLength);
     if (!sound) throw this.#corrupt(`meta page ${index} is unreadable`);
@@ -128,7 +128,7 @@ class BtreeCheck {
     };
   }
 
-  /** Visits every entry of a tree in order and compares what it counted with the tree's own counters. */
+  /** Visits every entry of a tree in order and verifies the tree's counters. */
   #walk(
     name: string,
     tree: Tree,
@@ -155,7 +155,7 @@ class BtreeCheck {
       else branchPages++;
       nodes.forEach((node, index) => {
         const isLeast = !isLeaf && index === 0;
-        // Searches ignore a branch's first key: everything below the second key is there.
+        // Searches ignore a branch's first key, because the first child holds everything below the second key.
         const key = isLeast ? lower : node.key;
         if (key !== undefined && !isLeast) {
           const before = index > 0 && !(index === 1 && !isLeaf) ? nodes[index - 1]?.key : undefined;
@@ -164,7 +164,7 @@ class BtreeCheck {
           if (lower !== undefined && compare(key, lower) < 0)
             throw this.#corrupt(`a key in page ${number} is too small`);
           if (upper !== undefined && compare(key, upper) >= 0)
-            throw this.#corrupt(`a key in page ${number} is too great`);
+            throw this.#corrupt(`a key in page ${number} is too large`);
         }
         if (!isLeaf) {
           page(node.child, depth + 1, key, nodes[index + 1]?.key ?? upper);
@@ -195,7 +195,7 @@ class BtreeCheck {
       overflowPages !== tree.overflowPages ||
       entries !== tree.entries
     ) {
-      throw this.#corrupt(`the ${name} tree has not the pages and entries that it counts`);
+      throw this.#corrupt(`the page and entry counts of the ${name} tree do not match its contents`);
     }
   }
 
@@ -217,7 +217,7 @@ class BtreeCheck {
     for (let at = headerLength; at < headerLength + pointersLength; at += 2) {
       const start = bytes.readUInt16LE(at) + headerLength;
       if (start < upper + headerLength || start + nodeHeaderLength > pageLength || start % 2 !== 0) {
-        throw this.#corrupt(`page ${number} has an entry outside of it`);
+        throw this.#corrupt(`page ${number} has an out-of-bounds entry`);
       }
       const low = bytes.readUInt16LE(start) + bytes.readUInt16LE(start + 2) * 0x1_0000;
       const flags = bytes.readUInt16LE(start + 4);
@@ -239,7 +239,7 @@ class BtreeCheck {
           : undefined,
       });
       const last = nodes.at(-1) as Node;
-      if (last.child > lastPage) throw this.#corrupt(`page ${number} leads behind the last page`);
+      if (last.child > lastPage) throw this.#corrupt(`page ${number} points past the last page`);
     }
     if (filled !== pageLength - headerLength - upper)
       throw this.#corrupt(`the entries of page ${number} overlap`);
@@ -248,7 +248,7 @@ class BtreeCheck {
 
   #overflow(first: number, count: number, length: number, from: number): Buffer {
     const { pageLength, lastPage } = this.#meta;
-    // More pages than needed are correct, because a shorter value may have replaced a longer one in place.
+    // Extra pages are valid, because a shorter value may have replaced a longer one in place.
     if (first + count - 1 > lastPage || count * pageLength < headerLength + length) {
       throw this.#corrupt(`page ${from} has a large value of the wrong length`);
     }
@@ -258,11 +258,11 @@ class BtreeCheck {
       this.#integer(bytes, 0) === first &&
       bytes.readUInt16LE(18) === pageFlags.overflow &&
       bytes.readUInt32LE(20) === count;
-    if (!sound) throw this.#corrupt(`page ${first} is no large value`);
+    if (!sound) throw this.#corrupt(`page ${first} is not an overflow page`);
     return bytes.subarray(headerLength);
   }
 
-  /** A list of page numbers after their count. -n before a number stands for n pages from there, and 0 for nothing. */
+  /** A free list is a count followed by page numbers. -n before a number means a run of n pages, and 0 is an empty slot. */
   #useFreeList(list: Buffer): void {
     const count = list.length >= 8 ? list.readBigInt64LE(0) : -1n;
     if (count < 0n || count > BigInt(list.length / 8 - 1))
@@ -281,7 +281,7 @@ class BtreeCheck {
 
   #use(page: number): void {
     if (!(page >= 0 && page <= this.#meta.lastPage))
-      throw this.#corrupt(`page ${page} lies behind the last page`);
+      throw this.#corrupt(`page ${page} is past the last page`);
     const mask = 1 << (page & 7);
     const byte = this.#used[page >> 3] as number;
     if (byte & mask) throw this.#corrupt(`page ${page} is used twice`);
@@ -293,7 +293,7 @@ class BtreeCheck {
     let filled = 0;
     while (filled < length) {
       const got = readSync(this.#file, bytes, filled, length - filled, offset + filled);
-      if (got === 0) throw this.#corrupt('it ends before its last page');
+      if (got === 0) throw this.#corrupt('the file is truncated');
       filled += got;
     }
     return bytes;
@@ -312,15 +312,15 @@ class BtreeCheck {
 
 interface Node {
   readonly key: Buffer;
-  /** Page of the subtree, in a branch. */
+  /** In a branch, the page number of the subtree. */
   readonly child: number;
-  /** In a leaf: the part that is stored in the page itself. */
+  /** In a leaf, the part of the value that is stored inline. */
   readonly value: Buffer;
   readonly valueLength: number;
   readonly overflow: { readonly first: number; readonly count: number } | undefined;
 }
 
-/** The free list's keys: 64-bit integers as this machine writes them. */
+/** Compares free list keys, which are 64-bit integers in native byte order. */
 function compareIntegers(a: Uint8Array, b: Uint8Array): number {
   for (let i = 7; i >= 0; i--) {
     const difference = (a[i] as number) - (b[i] as number);

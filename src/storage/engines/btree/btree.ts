@@ -1,11 +1,10 @@
 /**
- * The B-tree engine: LMDB through lmdb-js (copy-on-write, memory-mapped; http://www.lmdb.tech/doc). For reads: a get is a
- * walk through mapped pages, without a system call.
+ * The B-tree engine: LMDB through lmdb-js (copy-on-write, memory-mapped; http://www.lmdb.tech/doc). It favors reads, because a get
+ * traverses mapped pages without a system call.
  *
- * `overlappingSync` is off, against the library's default: with it a commit is visible before it is on disk, a flush that
- * fails leaves `flushed` pending for ever, and recovery trusts that the machine's boot id proves what reached the disk.
- * Without it LMDB is the textbook one: pages, fdatasync, then the meta page through a descriptor opened with O_DSYNC. A
- * commit that resolves is on disk, so every write here is a synced one, and group commit makes up for it.
+ * The library's `overlappingSync` default is turned off. It exposes commits before they are durable, leaves `flushed` pending
+ * forever after a failed flush, and relies on the boot ID during recovery. Without it, LMDB writes the pages, calls fdatasync, and
+ * then writes the meta page with O_DSYNC. Every write is therefore synced, and group commit amortizes the cost.
  */
 
 import { mkdir, statfs } from 'node:fs/promises';
@@ -26,15 +25,15 @@ import type {
 import { engineError, FailStop } from '../engine-failure.ts';
 import { checkBtreeFile } from './btree-check.ts';
 
-/** This is address space, neither memory nor disk. The file grows as needed, and a fixed map never moves while it is read. */
+/** Reserves only address space. The file grows as needed, and a fixed-size map is never remapped during a read. */
 const mapBytes = 2 ** 40;
 /** LMDB's limit with 4-KiB pages. Kindred's keys have at most 3 + 64 + 1 + 1,024 bytes. */
 const keyLengthMax = 1978;
 
-/** Entries and ranges that are read before other work gets a turn. */
+/** The number of entries and ranges to read before yielding to other work. */
 const looksPerTurn = 64;
 
-/** Opens the LMDB in `path`/btree, after checking its tree. Throws EngineError. */
+/** Verifies and opens the LMDB database in `path`/btree. Throws EngineError. */
 export async function openBtreeEngine(
   options: Pick<EngineOptions, 'path' | 'integrityCheck'>,
 ): Promise<StorageEngine> {
@@ -51,13 +50,13 @@ export async function openBtreeEngine(
       encoding: 'binary',
       keyEncoding: 'binary',
       overlappingSync: false,
-      // With this option the library makes a promise of its own for each turn. A failed commit rejects it while nobody listens.
+      // With this option, the library creates an internal promise per event-loop iteration, whose rejection would be unhandled.
       eventTurnBatching: false,
       mapSize: mapBytes,
     });
     return new BtreeEngine(lmdb, lock, path, mark);
   } catch (cause) {
-    // The first error says more than one that follows from it.
+    // Report the original error, not a follow-on error from unlocking.
     await lock.release().catch(() => undefined);
     throw engineError(cause, 'opening the store in', path);
   }
@@ -66,7 +65,7 @@ export async function openBtreeEngine(
 class BtreeEngine implements StorageEngine {
   readonly kind = 'btree';
   readonly mark: DirectoryMark;
-  /** A commit is complete or absent, because the meta page changes only after the pages are on disk. */
+  /** Commits are atomic, because the meta page changes only after the data pages are on disk. */
   readonly tailDropped = false;
   readonly #lmdb: RootDatabase<Buffer, Uint8Array>;
   readonly #lock: DirectoryLock;
@@ -100,7 +99,7 @@ class BtreeEngine implements StorageEngine {
   async write(operations: readonly EngineOperation[]): Promise<void> {
     this.#state.check();
     for (const { key } of operations)
-      assert(key.length > 0 && key.length <= keyLengthMax, 'key length of a B-tree entry');
+      assert(key.length > 0 && key.length <= keyLengthMax, 'invalid key length for a B-tree entry');
     const commit = this.#commit(operations);
     this.#writing.add(commit);
     try {
@@ -135,7 +134,7 @@ class BtreeEngine implements StorageEngine {
       this.#state.check();
       throw engineError(cause, 'reading from', this.#path);
     } finally {
-      // Ends the read transaction. An open one keeps every page from being reused.
+      // End the read transaction, which would otherwise prevent pages from being reused.
       if (this.#iterating.delete(iterator)) iterator.return?.();
     }
   }
@@ -152,7 +151,7 @@ class BtreeEngine implements StorageEngine {
       for (const [at, { from, to }] of ranges.entries()) {
         let [start, isWhole] = [from, false];
         while (!isWhole) {
-          // No cursor stays open while other work has its turn, because the engine may be closed then.
+          // Don't keep a cursor open across a yield, because the engine may be closed in the meantime.
           const read = this.#lmdb.getRange({ start, end: to, limit: looksPerTurn, transaction });
           const entries = [...read].map(({ key, value }) => [key, value] as const);
           if (entries.length > 0) blocks.push({ at, entries });
@@ -179,7 +178,7 @@ class BtreeEngine implements StorageEngine {
     return directorySizeBytes(join(this.#path, 'btree'));
   }
 
-  /** Every write of this engine is synced, so it is enough to wait for those under way. */
+  /** Every write is synced, so flushing only has to wait for the writes in flight. */
   async flush(): Promise<void> {
     this.#state.check();
     await Promise.allSettled(this.#writing);
@@ -201,7 +200,7 @@ class BtreeEngine implements StorageEngine {
     }
   }
 
-  /** LMDB reports a write that the disk cut short as an input-output error, so this checks whether the disk is full. */
+  /** Checks whether the disk is full, because LMDB reports a short write as a generic I/O error. */
   async #reasonOf(cause: unknown, operations: readonly EngineOperation[]): Promise<unknown> {
     const reason = await causeOfCommitError(cause);
     const error = engineError(reason, 'writing to', this.#path);

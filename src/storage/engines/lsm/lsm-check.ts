@@ -1,6 +1,6 @@
 /**
- * Checks the files of a LevelDB before it is opened. LevelDB opens a damaged store as well as it can, and silently drops what it
- * cannot read. But a replica must know if it has forgotten something. So everything that LevelDB would drop is found here first.
+ * Verifies a LevelDB database before it is opened. LevelDB silently drops data that it can't read, but a replica must know when it
+ * has lost data.
  */
 
 import { readdir, readFile, truncate } from 'node:fs/promises';
@@ -11,9 +11,8 @@ import { liveFilesIn } from './lsm-manifest.ts';
 import { tableCorruption } from './lsm-table.ts';
 
 /**
- * Throws EngineError `damaged` with the name of the file if something is missing or unreadable. With `tables`, every table block is
- * read and its checksum compared. `tailDropped`: the end of a log is lost. It was a half-written entry, which LevelDB will drop, or
- * it began with a hole, and was cut off here.
+ * Throws EngineError `damaged` if a file is missing or unreadable. With `tables`, also verifies every table block's checksum.
+ * `tailDropped` is true if a log ends in a torn entry, which LevelDB will drop, or if this function truncated a log at a hole.
  */
 export async function checkLsmFiles(
   folder: string,
@@ -21,34 +20,34 @@ export async function checkLsmFiles(
 ): Promise<{ readonly tailDropped: boolean }> {
   const names = new Set(await readdir(folder).catch(() => []));
   if (!names.has('CURRENT')) {
-    // LevelDB would create an empty store over them. (A store whose creation was interrupted has neither.)
+    // LevelDB would create an empty store over existing data files. An interrupted first start leaves no such files.
     const data = [...names].find((name) => /\.(log|ldb|sst)$/.test(name));
-    if (data !== undefined) throw corruptError(folder, `it has ${data} but no file CURRENT`);
+    if (data !== undefined) throw corruptError(folder, `${data} exists but the CURRENT file is missing`);
     return { tailDropped: false };
   }
   const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
   if (current === undefined || !names.has(current))
-    throw corruptError(folder, 'CURRENT names no manifest that is there');
+    throw corruptError(folder, 'CURRENT does not point to an existing manifest');
 
   const manifest = readLog(await readFile(join(folder, current)));
   const live =
     manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
-  // A log is deleted only after the manifest has named its successor, so the log that it names always exists. If the end of the
-  // manifest is torn, this tells a crash during an append (the log is still there) from a lost entry (the log is gone).
+  // A log is deleted only after the manifest names its successor, so the named log always exists. If the manifest is torn, this
+  // distinguishes a crash during an append (the log exists) from a lost entry (the log is gone).
   const logNames = [...names].filter(
     (name) => name.endsWith('.log') && Number.parseInt(name, 10) >= live.logNumber,
   );
   if (!logNames.some((name) => Number.parseInt(name, 10) === live.logNumber)) {
-    throw corruptError(folder, `the log ${live.logNumber} that ${current} names is missing`);
+    throw corruptError(folder, `log ${live.logNumber}, which ${current} refers to, is missing`);
   }
   let tailDropped = manifest.state === 'torn';
   for (const name of logNames) {
     const { state, end } = readLog(await readFile(join(folder, name)));
     if (state === 'damaged')
-      throw corruptError(join(folder, name), 'entries in the midst of the log are unreadable');
-    // LevelDB would apply the entries behind the hole, without those that were in it.
+      throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
+    // LevelDB would skip the hole and apply the entries after it.
     if (state === 'holed') await truncate(join(folder, name), end);
     tailDropped ||= state !== 'whole';
   }

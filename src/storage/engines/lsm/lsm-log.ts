@@ -1,27 +1,28 @@
 /**
- * Reads LevelDB's log files (the write-ahead log and the MANIFEST) to check them before LevelDB opens them. LevelDB drops what it
- * cannot read and opens all the same, as if those writes had never happened. Acknowledged writes would be silently forgotten, and
- * older values served. Format: leveldb doc/log_format.md.
+ * Parses LevelDB's write-ahead logs and MANIFEST for the startup check. LevelDB silently drops unreadable entries, which would lose
+ * acknowledged writes and serve older values. Format: leveldb doc/log_format.md.
  */
 
 import { crc32c } from '@node-rs/crc32';
 
 /**
- * `whole`: every byte is accounted for. `torn`: the file ends inside an entry with nothing readable after it, as a power failure
- * leaves it. `holed`: a page of zeros comes before something readable. File systems store unsynced pages in any order, so a power
- * failure can leave that, too. Nothing from there on was ever synced. `damaged`: anything else that is unreadable before something
- * readable.
+ * The states of a log file:
+ * - `whole`: every byte is valid.
+ * - `torn`: the file ends inside an entry with nothing readable after it, as after a power failure.
+ * - `holed`: a page of zeros precedes readable data. A power failure can cause this, because unsynced pages reach the disk in any
+ *   order. Nothing from the hole onward was ever synced.
+ * - `damaged`: any other unreadable data precedes readable data.
  */
 export interface LogFile {
   readonly state: 'whole' | 'torn' | 'holed' | 'damaged';
-  /** Where the first entry begins that is not readable, or the file ends. */
+  /** The offset of the first unreadable entry, or the end of the file. */
   readonly end: number;
   /** The entries before the first unreadable one. */
   readonly entries: readonly Uint8Array[];
 }
 
 const blockLength = 32_768;
-/** The smallest page that a file system stores at once. */
+/** The smallest unit that a file system writes. */
 const pageLength = 4_096;
 const headerLength = 7;
 const maskDelta = 0xa282ead8;
@@ -30,7 +31,6 @@ const full = 1;
 const first = 2;
 const last = 4;
 
-/** Parses a whole log file. */
 export function readLog(bytes: Uint8Array): LogFile {
   const entries: Uint8Array[] = [];
   let fragments: Uint8Array[] | undefined;
@@ -39,7 +39,7 @@ export function readLog(bytes: Uint8Array): LogFile {
   while (at < bytes.length) {
     const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
     if (blockEnd - at < headerLength) {
-      // The rest of a block without room for a header is padding. At the end of the file it is an incomplete header.
+      // A block remainder that is too short for a header is padding, except at the end of the file, where it is a torn header.
       if (blockEnd === bytes.length && blockEnd % blockLength !== 0) return { state: 'torn', end, entries };
       at = blockEnd;
       continue;
@@ -63,13 +63,13 @@ export function readLog(bytes: Uint8Array): LogFile {
   return { state: fragments === undefined ? 'whole' : 'torn', end, entries };
 }
 
-/** A LevelDB checksum as it is stored: rotated and shifted, so that checksums of data that contain checksums remain useful. */
+/** Returns LevelDB's masked CRC. The rotation and offset keep it effective on data that contains other checksums. */
 export function maskedCrc32c(bytes: Uint8Array, from: number, to: number): number {
   const crc = crc32c(bytes.subarray(from, to));
   return (((crc >>> 15) | (crc << 17)) + maskDelta) >>> 0;
 }
 
-/** The end of the fragment's payload. `undefined`: there is no intact fragment at `at`. */
+/** Returns the end of the fragment's payload, or `undefined` if there is no intact fragment at `at`. */
 function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | undefined {
   const type = bytes[at + 6] as number;
   if (type < full || type > last) return undefined;
@@ -79,10 +79,7 @@ function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | 
   return maskedCrc32c(bytes, at + 6, payloadEnd) === stored ? payloadEnd : undefined;
 }
 
-/**
- * The log is torn if no intact fragment follows the broken one. That fragment could begin anywhere, because the length may be
- * what is broken.
- */
+/** The log is torn if no intact fragment follows the bad one. Every offset is tried, because the length field may be corrupt. */
 function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged' {
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {
     const blockEnd = Math.min(bytes.length, probe - (probe % blockLength) + blockLength);
@@ -92,7 +89,7 @@ function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged
   return 'torn';
 }
 
-/** Whether a page of zeros lies in the fragment that begins at `at`. No fragment reaches beyond its block. */
+/** Returns true if the fragment at `at` contains a page of zeros. A fragment never extends past its block. */
 function hasHole(bytes: Uint8Array, at: number): boolean {
   const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
   for (let page = Math.ceil(at / pageLength) * pageLength; page + pageLength <= blockEnd; page += pageLength)

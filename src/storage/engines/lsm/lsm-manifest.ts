@@ -1,12 +1,12 @@
-/** Reads a LevelDB manifest: the list of edits that says which tables and logs make up the store. Format: db/version_edit.cc. */
+/** Parses a LevelDB manifest, the list of edits that defines the live tables and logs. Format: db/version_edit.cc. */
 
-/** The tables of the last version, by number with their size in bytes, and the oldest log that is still needed. */
+/** The size in bytes of each live table, by file number, and the oldest log that is still needed. */
 export interface LiveFiles {
   readonly tables: ReadonlyMap<number, number>;
   readonly logNumber: number;
 }
 
-/** Applies all edits of a manifest. `undefined`: one of them cannot be parsed. */
+/** Applies all edits of a manifest. Returns `undefined` if an edit can't be parsed. */
 export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined {
   const tables = new Map<number, number>();
   let logNumber = 0;

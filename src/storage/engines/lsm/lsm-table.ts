@@ -1,7 +1,6 @@
 /**
- * Checks one LevelDB table file: its blocks must follow one another from the first byte to the footer, and each must match its
- * checksum. LevelDB stores these checksums but, in the way that classic-level opens it, never checks them. Format: leveldb
- * doc/table_format.md.
+ * Verifies a LevelDB table file: its blocks must be contiguous up to the footer and match their checksums. LevelDB never verifies
+ * these checksums with the options that classic-level uses. Format: leveldb doc/table_format.md.
  */
 
 import { maskedCrc32c } from './lsm-log.ts';
@@ -14,14 +13,14 @@ interface BlockHandle {
 
 const footerLength = 48;
 const magic = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb];
-/** One byte of compression, four of checksum. */
+/** The compression type (1 byte) and the checksum (4 bytes). */
 const trailerLength = 5;
 
-/** What is wrong with the table. `undefined`: nothing. */
+/** Returns a description of the corruption, or `undefined` if the table is intact. */
 export function tableCorruption(bytes: Uint8Array): string | undefined {
   if (bytes.length < footerLength) return 'too short for a footer';
   const footer = bytes.subarray(bytes.length - footerLength);
-  if (magic.some((byte, index) => footer[footerLength - 8 + index] !== byte)) return 'no footer at its end';
+  if (magic.some((byte, index) => footer[footerLength - 8 + index] !== byte)) return 'missing footer';
   const reader = new Reader(footer);
   const metaIndex = reader.handle();
   const index = reader.handle();
@@ -29,11 +28,11 @@ export function tableCorruption(bytes: Uint8Array): string | undefined {
 
   const metaHandles = handlesIn(bytes, metaIndex);
   const dataHandles = handlesIn(bytes, index);
-  if (metaHandles === undefined || dataHandles === undefined) return 'damaged index block';
+  if (metaHandles === undefined || dataHandles === undefined) return 'corrupt index block';
   let next = 0;
   for (const handle of [...dataHandles, ...metaHandles, metaIndex, index]) {
     if (handle.offset !== next) return `a gap at byte ${next}`;
-    if (!isIntact(bytes, handle)) return `damaged block at byte ${handle.offset}`;
+    if (!isIntact(bytes, handle)) return `corrupt block at byte ${handle.offset}`;
     next = handle.offset + handle.length + trailerLength;
   }
   return next === bytes.length - footerLength ? undefined : `a gap at byte ${next}`;
@@ -46,7 +45,7 @@ function isIntact(bytes: Uint8Array, { offset, length }: BlockHandle): boolean {
   return maskedCrc32c(bytes, offset, end + 1) === stored;
 }
 
-/** The block handles that an index block's entries point to, or `undefined` when it is damaged. */
+/** Returns the block handles in an index block, or `undefined` if the block is corrupt. */
 function handlesIn(bytes: Uint8Array, handle: BlockHandle): BlockHandle[] | undefined {
   if (!isIntact(bytes, handle)) return undefined;
   const stored = bytes.subarray(handle.offset, handle.offset + handle.length);

@@ -19,16 +19,16 @@ afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true, force: true });
 });
 
-/** As if LevelDB were still writing the table of an older log: it deletes this one when it has written the next table. */
+/** Simulates an older log whose table is still being written. LevelDB deletes it after writing the next table. */
 function leaveOlderLog(path: string): void {
   writeFileSync(join(path, 'lsm', '000001.log'), '');
 }
 
-// LevelDB makes a log and then a table, and numbers all files in one row. A folder of that name stands in its way, as a full disk does.
+// LevelDB creates a log and then a table, numbered from one sequence. A directory with that name simulates a full disk.
 test.each([
   ['log', 1],
   ['ldb', 2],
-])('a flush that LevelDB cannot do rejects, though its compaction says nothing: %s', async (kind, ahead) => {
+])('a flush rejects even though the compaction fails silently: %s', async (kind, ahead) => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const engine = await openLsmEngine({ path, integrityCheck: 'full' });
@@ -43,7 +43,7 @@ test.each([
   await engine.close();
 });
 
-test('a flush rewrites no table', async () => {
+test('a flush does not rewrite tables', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const put = (name: number) =>
@@ -65,7 +65,7 @@ test('a flush rewrites no table', async () => {
     await engine.flush();
   }
   expect(tables()).toEqual(expect.arrayContaining([...before]));
-  // Nearly always there is one log, and then not even a new table is made.
+  // There is almost always a single log, in which case the flush doesn't create a table either.
   const after = tables();
   await engine.write([put(1)], { sync: false });
   await engine.flush();
@@ -73,7 +73,7 @@ test('a flush rewrites no table', async () => {
   await engine.close();
 });
 
-test('a flush is no failure of the disk when other writes are on their way', async () => {
+test('a flush succeeds while other writes are in flight', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
@@ -94,7 +94,7 @@ test('a flush is no failure of the disk when other writes are on their way', asy
   }
 });
 
-test('a loss of power may leave a hole in what was never synced, and the store forgets all behind it', async () => {
+test('discards everything after a hole that a power failure left in the unsynced log', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const put = (name: number) =>
@@ -116,7 +116,7 @@ test('a loss of power may leave a hole in what was never synced, and the store f
   await whole.close();
 });
 
-test('ranges are removed two at a time, so that threads are left for writes', async () => {
+test('removes at most two ranges at a time, leaving threads for writes', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const engine = await openLsmEngine({ path, integrityCheck: 'quick' });

@@ -27,34 +27,33 @@ import { engineError, FailStop } from '../engine-failure.ts';
 import { checkLsmFiles } from './lsm-check.ts';
 
 /**
- * A larger log means fewer and larger tables, but also a longer replay at the start (16 MiB: about 100 ms). Writing a table
- * delays the writes after it, and the replicas of a key get the same writes. With logs of equal length all replicas would write
- * tables at the same time, and no quorum would be left to answer.
+ * A larger log means fewer, larger tables but a longer replay at startup (about 100 ms for 16 MiB). The size is randomized because
+ * writing a table delays writes. With equal sizes, all replicas of a key would stall together and no quorum could respond.
  */
 const writeBufferBytesMin = 8 * 2 ** 20;
 const writeBufferBytesMax = 24 * 2 ** 20;
-/** Uncompressed blocks in memory, in addition to the operating system's page cache. */
+/** The cache of uncompressed blocks, in addition to the operating system's page cache. */
 const cacheBytes = 64 * 2 ** 20;
-/** With the default of 2 MiB, a store of some GiB would have thousands of files, and the number of open files is limited. */
+/** With the default of 2 MiB, a store of a few GiB would need thousands of open files. */
 const tableFileBytes = 8 * 2 ** 20;
 
-/** The entries that a walk asks LevelDB for at once, because each request costs as much as several entries. */
+/** The number of entries to fetch per call, because each call costs as much as reading several entries. */
 const entriesPerPage = 256;
-/** Looking for a key costs as much as reading this many entries. */
+/** A seek costs as much as reading this many entries. */
 const entriesPerSeek = 16;
 /** LevelDB returns fewer entries if they reach this size. */
 const pageBytes = 64 * 1024;
 const noValue = new Uint8Array(0);
 
-/** Ranges that are removed at the same time. Each takes one of libuv's threads (four by default), which writes need, too. */
+/** The limit on concurrent range removals. Each occupies one of libuv's threads (four by default), which writes also need. */
 const removalsMax = 2;
 
-/** LevelDB forgets to begin a new log if the compaction has to wait behind two writes. Then it must be asked again. */
+/** LevelDB doesn't start a new log if the compaction request is queued behind two writes, so the request must be retried. */
 const flushAttemptsMax = 50;
 
-/** After all keys of the stores. It is deleted again and again, so tables may reach up to it. */
+/** Sorts after all real keys. Every flush deletes it, so tables may extend up to it. */
 const unusedKey = Uint8Array.of(0xff);
-/** After that key. */
+/** Sorts after `unusedKey`, so no table contains it. */
 const beyondTables = Uint8Array.of(0xff, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
@@ -62,10 +61,8 @@ const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'random' | 'timers'>;
 
 /**
- * Opens the LevelDB in `path`/lsm after checking its files, and the files of large values beside it. Throws EngineError.
- *
- * A directory that an earlier release created has no such files, and gets none, because somebody may want to go back to that
- * release.
+ * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
+ * earlier release created never gets value files, so that a downgrade remains possible.
  */
 export async function openLsmEngine(
   options: LsmOptions,
@@ -88,10 +85,10 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   const lock = await lockDirectory(path);
   try {
     const folder = join(path, 'lsm');
-    // Made before LevelDB, or a first start that was broken off would leave a directory like that of an earlier release.
+    // Create this first, or an interrupted first start would leave a directory that looks like an earlier release's.
     if (!existsSync(folder)) makeDirectory(valueFolder);
     const { tailDropped } = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
-    // LevelDB's own text log. It is renamed at every opening, and could grow without limit in between.
+    // LevelDB's diagnostic log, which is rotated only at startup and can grow without limit.
     await rm(join(folder, 'LOG.old'), { force: true });
     const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
       ...binary,
@@ -104,7 +101,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
     return new LsmEngine(level, lock, path, { mark, tailDropped, deletion });
   } catch (cause) {
-    // The first error says more than those that follow from it.
+    // Report the original error, not a follow-on error from unlocking.
     await lock.release().catch(() => undefined);
     throw engineError(cause, 'opening the store in', path);
   }
@@ -154,7 +151,7 @@ class LsmEngine implements StorageEngine {
   async write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void> {
     this.#state.check();
     try {
-      // For LevelDB's binding, this takes a third less CPU than an array of operations.
+      // A chained batch uses a third less CPU in the binding than an array of operations.
       const batch = this.#level.batch();
       for (const operation of operations) {
         if (operation.kind === 'put') batch.put(operation.key, operation.value);
@@ -162,13 +159,12 @@ class LsmEngine implements StorageEngine {
       }
       await batch.write({ sync: options.sync });
     } catch (cause) {
-      // LevelDB itself would continue after a failed append, behind a torn entry at which recovery stops. So nothing may be
-      // written any more.
+      // Stop the engine. LevelDB would keep appending after the torn entry, but recovery stops at that entry.
       throw this.#state.fail(cause, 'writing to');
     }
   }
 
-  /** LevelDB removes the keys on a thread of its own, so the thread that serves clients stays free. */
+  /** LevelDB removes the keys on a worker thread, so the main thread stays free. */
   removeRange(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     return this.#removals.run(() => this.#clear(range));
   }
@@ -185,7 +181,7 @@ class LsmEngine implements StorageEngine {
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
     this.#state.check();
     const { from, to, limit = -1, keysOnly = false, reverse = false } = range;
-    // A value that is not needed costs least as an empty string.
+    // Unneeded values are cheapest to return as empty strings.
     const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
     const iterator = this.#level.iterator({
       ...what,
@@ -252,8 +248,8 @@ class LsmEngine implements StorageEngine {
   }
 
   /**
-   * A synced write syncs all of the current log file. That is everything unless there is an older log, which was closed without a
-   * sync. It is deleted when its memtable has become a table, which is synced.
+   * A synced write fsyncs the whole current log. That is enough unless an older log exists, because LevelDB closes logs without
+   * syncing them. An older log is deleted once its memtable has been written as a synced table.
    */
   async flush(): Promise<void> {
     this.#state.check();
@@ -269,17 +265,17 @@ class LsmEngine implements StorageEngine {
     await this.#level.batch([{ type: 'del', key: unusedKey }], { sync: true });
   }
 
-  /** Makes LevelDB write its memtables as tables. */
+  /** Forces LevelDB to write its memtables to tables. */
   async #writeTables(): Promise<void> {
     const before = Math.max(...(await logNumbers(this.#folder)));
-    // LevelDB does not say whether a compaction worked. It begins a new log before it writes the memtable of the old one ...
+    // LevelDB doesn't report whether a compaction succeeded, but it starts a new log before it writes the old memtable.
     for (let attempt = 1; Math.max(...(await logNumbers(this.#folder))) <= before; attempt++) {
       if (attempt > flushAttemptsMax)
-        throw new Error('LevelDB could not begin a new log (a full disk, or too many open files)');
-      // Every compaction begins with the memtables. No table reaches up to this key, so none is rewritten.
+        throw new Error('LevelDB could not start a new log (the disk is full or too many files are open)');
+      // Every compaction flushes the memtables first. No table contains this key, so none is rewritten.
       await this.#level.compactRange(beyondTables, beyondTables);
     }
-    // ... and refuses every write after a table that it could not write.
+    // If LevelDB failed to write the table, it rejects this write.
     await this.#syncLog();
   }
 
@@ -298,7 +294,7 @@ class LsmEngine implements StorageEngine {
 
 type Entry = readonly [Uint8Array, Uint8Array];
 
-/** Divides entries among the ranges from `at` on. `next`: the first range that may have more entries. */
+/** Distributes entries among the ranges, starting at index `at`. `next` is the first range that may have more entries. */
 function divided(
   page: readonly Entry[],
   ranges: readonly KeyRange[],
@@ -317,7 +313,7 @@ function divided(
   return { blocks, next };
 }
 
-/** The index of the first entry from `from` on whose key is not smaller. */
+/** Returns the index of the first entry at or after `from` whose key is not less than `key`. */
 function positionOf(page: readonly Entry[], key: Uint8Array, from: number): number {
   let [low, high] = [from, page.length];
   while (low < high) {
@@ -328,7 +324,7 @@ function positionOf(page: readonly Entry[], key: Uint8Array, from: number): numb
   return low;
 }
 
-/** The numbers of the log files. LevelDB numbers its files upwards. */
+/** Returns the numbers of the log files. Newer files have higher numbers. */
 async function logNumbers(folder: string): Promise<readonly number[]> {
   const files = await readdir(folder, { withFileTypes: true });
   return files

@@ -1,8 +1,8 @@
-/** Reads Snappy's block format. LevelDB compresses its index blocks with it, and the table check reads those. */
+/** Decodes Snappy's block format, which the table check needs for LevelDB's index blocks. */
 
 const lengthMax = 64 * 2 ** 20;
 
-/** The decompressed bytes. `undefined`: `input` is not one well-formed Snappy block. */
+/** Returns `undefined` if `input` is not exactly one well-formed Snappy block. */
 export function snappyDecode(input: Uint8Array): Uint8Array | undefined {
   let at = 0;
   let length = 0;
@@ -38,7 +38,7 @@ export function snappyDecode(input: Uint8Array): Uint8Array | undefined {
     const offset = littleEndian(input, at, width) + (kind === 1 ? (tag >> 5) * 256 : 0);
     at += width;
     if (at > input.length || offset === 0 || offset > filled || filled + size > length) return undefined;
-    // Byte by byte, because the copied range may overlap the bytes that are being written, which repeats them.
+    // Copy byte by byte, because the source may overlap the destination to encode a repeated pattern.
     for (let i = 0; i < size; i++, filled++) output[filled] = output[filled - offset] as number;
   }
   return filled === length ? output : undefined;
