@@ -10,9 +10,9 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
     self: { id: 'n1' },
     partitions,
     classes: new Map([
-      ['carts', { replication: 3 }],
-      ['default', { replication: 3 }],
-      ['sessions', { replication: 1 }],
+      ['carts', 3],
+      ['default', 3],
+      ['sessions', 1],
     ]),
     classNumbers: [1, 3],
     placementFor: (ownerClass: number) => ({
