@@ -46,7 +46,7 @@ export interface StorageEngine {
   readonly mark?: DirectoryMark;
   /**
    * True if a torn batch at the end of the log was dropped at startup. After a power failure, that batch was never acknowledged.
-   * But corruption at the end of the log looks the same and loses acknowledged writes, so callers must assume the worse case. For
+   * But corruption at the end of the log looks the same and loses acknowledged writes, so callers must assume the worst case. For
    * example, identity-store.ts raises the epoch floor.
    */
   readonly tailDropped: boolean;

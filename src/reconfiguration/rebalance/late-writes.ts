@@ -1,5 +1,5 @@
 /**
- * Tracks the keys that this node writes from the start of the joint phase. In the cleanup phase, these are the only keys that a new
+ * Tracks the keys that this node stores from the start of the joint phase. In the cleanup phase, these are the only keys that a new
  * replica can lack, because it completed an exchange with this node under the joint map. Another full exchange would find every key
  * that clients have written since, and might never finish under load.
  */

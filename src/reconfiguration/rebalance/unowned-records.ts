@@ -74,7 +74,7 @@ export class UnownedRecords {
     };
     await store.tombstones.forget(isGone, signal);
     await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
-    // Promises can go too. If a later change returns the partition, this node relearns them from its replicas.
+    // Dropping the promises is safe. If a later change returns the partition, this node relearns them from its replicas.
     for (const replication of layout.classNumbers) {
       for (const partition of store.promises.partitionsOf(replication))
         if (!owns(replication, partition)) await store.promises.remove({ replication, partition });

@@ -47,7 +47,7 @@ export async function openTombstoneStore(deps: Required<StoreDependencies>): Pro
 export interface Collected {
   /** Hints created before this watermark of this store may be older than the collected records. */
   readonly mark: number;
-  /** The latest hybrid time at which a collected record was deleted or expired. */
+  /** An upper bound on the hybrid time at which the collected records were deleted or expired. */
   readonly diedMicros: number;
 }
 
