@@ -1,4 +1,4 @@
-/** What callers see who may inspect, and not read. */
+/** Tests callers that have inspect permission but not read permission. */
 
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import {
@@ -39,7 +39,7 @@ afterAll(async () => {
   await port.stop();
 });
 
-test('metadata and content type belong to the value', async () => {
+test('metadata and content type require read permission', async () => {
   const value = { data: Buffer.from('x'), contentType: 'text/secret', metadata: { owner: 'alice' } };
   const dot = { replica: replicaId(1), epoch: 1, counter: 1 };
   const times = { writtenAt: 1, expiresAt: undefined, requestId: undefined };
@@ -58,7 +58,7 @@ test('metadata and content type belong to the value', async () => {
   expect(await shown()).toMatchObject([described, described]);
 });
 
-test('divergence of all buckets takes the permission for all', async () => {
+test('measuring divergence across all buckets requires permission on all buckets', async () => {
   await clients.diagnostic.measureDivergence({ sampleKeys: 1 });
   await clients.diagnostic.measureDivergence({ sampleKeys: 1, bucket: 'default' });
   expect(asked).toEqual([

@@ -1,4 +1,4 @@
-/** Every limit on requests, through a real client: one request that keeps it, one that does not. */
+/** Tests every request limit through a real client, with one valid and one invalid request each. */
 
 import { readFileSync } from 'node:fs';
 import { Metadata } from 'nice-grpc';
@@ -37,7 +37,7 @@ type Options = Parameters<Clients['keyValue']['get']>[1] & object;
 type Attempt = (options: Options) => Promise<unknown>;
 
 interface Case {
-  /** As in `docs/reference/limits.md`, or a field that no row there names. */
+  /** The field as named in `docs/reference/limits.md`, if that page lists it. */
   readonly field: string;
   readonly what: string;
   readonly good: Attempt;
@@ -101,7 +101,7 @@ const updates =
     );
   };
 
-/** A context of `length` bytes that is right in all but that. */
+/** Returns a context of `length` bytes that is valid apart from its length. */
 function contextOf(length: number): Buffer {
   return Buffer.alloc(length, 1);
 }
@@ -134,7 +134,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'key.bucket',
-    what: 'its characters',
+    what: 'allowed characters',
     good: get({ key: { ...key, bucket: '' } }),
     bad: get({ key: { ...key, bucket: 'A' } }),
     reason: 'INVALID_REQUEST',
@@ -155,7 +155,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'value.data',
-    what: "the bucket's",
+    what: "the bucket's limit",
     good: put({ key: { ...key, bucket: 'small' }, value: { data: bytes(10) } }),
     bad: put({ key: { ...key, bucket: 'small' }, value: { data: bytes(11) } }),
     reason: 'TOO_LARGE',
@@ -169,7 +169,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'value.metadata',
-    what: '4,096 bytes together',
+    what: '4,096 bytes in total',
     good: put({ value: { contentType: 'abc', metadata: { k: 'v'.repeat(4092) } } }),
     bad: put({ value: { contentType: 'abc', metadata: { k: 'v'.repeat(4093) } } }),
     reason: 'TOO_LARGE',
@@ -211,14 +211,14 @@ const cases: readonly Case[] = [
   },
   {
     field: 'options.min_context',
-    what: 'of one key',
+    what: 'must match the key',
     good: batchGet(2),
     bad: batchGet(2, contextOf(30)),
     reason: 'INVALID_REQUEST',
   },
   {
     field: 'ttl',
-    what: 'more than zero',
+    what: 'greater than zero',
     good: put({ expiry: ttl(0, 1) }),
     bad: put({ expiry: ttl(0) }),
     reason: 'INVALID_REQUEST',
@@ -232,7 +232,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'ttl',
-    what: 'a proper duration',
+    what: 'a valid duration',
     good: put({ expiry: ttl(1, 999_999_999) }),
     bad: put({ expiry: ttl(1, -1) }),
     reason: 'INVALID_REQUEST',
@@ -260,7 +260,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'expire_time',
-    what: 'a proper timestamp',
+    what: 'a valid timestamp',
     good: put({ expiry: at(now, 999_999_999) }),
     bad: put({ expiry: at(now, -1) }),
     reason: 'INVALID_REQUEST',
@@ -302,7 +302,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'options.consistency',
-    what: 'no LINEARIZABLE yet',
+    what: 'LINEARIZABLE requires a linearizable bucket',
     good: get({ key, options: level(levels.CONSISTENCY_LEVEL_ALL) }),
     bad: get({ key, options: level(10) }),
     reason: 'INVALID_REQUEST',
@@ -323,7 +323,7 @@ const cases: readonly Case[] = [
   },
   {
     field: 'options.fallback',
-    what: 'for reads',
+    what: 'must be read levels',
     good: get({ key, options: { fallback: [levels.CONSISTENCY_LEVEL_TWO, levels.CONSISTENCY_LEVEL_ONE] } }),
     bad: get({ key, options: { fallback: [levels.CONSISTENCY_LEVEL_ANY] } }),
     reason: 'INVALID_REQUEST',
@@ -356,11 +356,11 @@ const cases: readonly Case[] = [
     bad: put({ causality: { $case: 'blind', value: 9 as BlindWrite } }),
     reason: 'INVALID_REQUEST',
   },
-  { field: 'keys', what: 'one at least', good: batchGet(1), bad: batchGet(0), reason: 'INVALID_REQUEST' },
+  { field: 'keys', what: 'at least one', good: batchGet(1), bad: batchGet(0), reason: 'INVALID_REQUEST' },
   { field: 'keys', what: '1,000 items', good: batchGet(1000), bad: batchGet(1001), reason: 'TOO_LARGE' },
   {
     field: 'mutations',
-    what: 'one at least',
+    what: 'at least one',
     good: batchWrite(1, 1),
     bad: batchWrite(0, 1),
     reason: 'INVALID_REQUEST',

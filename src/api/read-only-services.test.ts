@@ -1,4 +1,4 @@
-/** Buckets, topology and diagnosis through a real client. */
+/** Tests the bucket, topology and diagnostic services through a real client. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import {
@@ -76,7 +76,7 @@ test('buckets are listed by name, page by page', async () => {
   expect(bad).toMatchObject({ code: 3, detail: { field: 'page_token' } });
 });
 
-test('the topology shows every node as this one sees it', async () => {
+test('the topology reports the local view of every node', async () => {
   const { topology } = await clients.topology.getTopology({});
   expect(topology).toMatchObject({ clusterId: 'test', epoch: 1, hash: 'xxh64' });
   expect(topology?.nodes.map(({ id, state }) => `${id} ${state}`)).toEqual(['n1 2', 'n2 2', 'n3 4', 'n4 2']);
@@ -98,7 +98,7 @@ test('the topology shows every node as this one sees it', async () => {
   });
   expect(topology?.nodes[2]?.upSince).toBeUndefined();
   const owned = topology?.nodes.reduce((sum, { ownedFraction }) => sum + ownedFraction, 0);
-  // Each key has three copies.
+  // Each key has three replicas.
   expect(owned).toBeCloseTo(3);
   const withTokens = await clients.topology.getTopology({ includeTokens: true });
   for (const { tokens } of withTokens.topology?.nodes ?? []) {
@@ -108,7 +108,7 @@ test('the topology shows every node as this one sees it', async () => {
   }
 });
 
-test('whoever watches the topology is shown it at once, then at every change, until the node drains', async () => {
+test('WatchTopology sends the topology immediately and after every change until the node drains', async () => {
   const watched = await startClientPort();
   const watcher = clientsOf(watched.address);
   const seen: string[] = [];
@@ -122,11 +122,11 @@ test('whoever watches the topology is shown it at once, then at every change, un
   watched.see(['n3']);
   watched.see([]);
   await expect.poll(() => seen.slice(1)).toEqual(['n1 2,n2 2,n3 2,n4 2']);
-  // Many at once are one, and the last counts.
+  // A burst of changes is coalesced into the final state.
   for (let i = 0; i < 100; i++) watched.see(i % 2 === 0 ? ['n2'] : ['n4']);
   await expect.poll(() => seen.at(-1)).toBe('n1 2,n2 2,n3 2,n4 4');
   expect(seen.length).toBeLessThanOrEqual(4);
-  // It is no work that a drain would wait for.
+  // A watch is not an in-flight request, so a drain doesn't wait for it.
   expect(watched.server.requestsInFlight).toBe(0);
   expect(await watched.server.drain(10_000)).toBe(true);
   expect(await failure).toMatchObject({ code: 14, detail: { reason: 23, safeToRetry: true } });
@@ -135,7 +135,7 @@ test('whoever watches the topology is shown it at once, then at every change, un
   await watched.stop();
 });
 
-test('a client that is gone watches no more', async () => {
+test('a watch ends when its client disconnects', async () => {
   const abort = new AbortController();
   const watching = (async () => {
     for await (const _ of clients.topology.watchTopology({}, { signal: abort.signal })) abort.abort();
@@ -144,7 +144,7 @@ test('a client that is gone watches no more', async () => {
   await expect.poll(() => port.viewListeners).toBe(0);
 });
 
-test('a node opens 1,000 watches, refuses one more by name, and opens it when another has ended', async () => {
+test('a node allows 1,000 watches and rejects more until one ends', async () => {
   const watched = await startClientPort();
   const watchers = Array.from({ length: 5 }, () => clientsOf(watched.address));
   const [first] = watchers as [Clients, ...Clients[]];
@@ -155,13 +155,13 @@ test('a node opens 1,000 watches, refuses one more by name, and opens it when an
     aborts.push(abort);
     try {
       for await (const _ of through.topology.watchTopology({}, { signal: abort.signal })) shown++;
-      return 'ended by itself';
+      return 'ended unexpectedly';
     } catch (error) {
       return abort.signal.aborted ? 'aborted' : error;
     }
   };
   const ended: Promise<unknown>[] = [];
-  // Not all at once: what has waited for a second is refused, and a busy machine is slow.
+  // Open the watches in batches, because requests that queue for a second are rejected and the machine may be slow.
   while (ended.length < 1_000) {
     for (const each of watchers) for (let opened = 0; opened < 10; opened++) ended.push(watch(each));
     await expect.poll(() => shown, { interval: 5 }).toBe(ended.length);
@@ -182,7 +182,7 @@ test('a node opens 1,000 watches, refuses one more by name, and opens it when an
   await watched.stop();
 });
 
-test('a key is located: its token, its homes, and who would stand in', async () => {
+test('Locate returns the token, replicas and fallback nodes of a key', async () => {
   const located = await clients.topology.locate({ key: { key: Buffer.from('k') } });
   expect(located.token).toMatch(/^[0-9a-f]{16}$/);
   expect(located.replicas.map(({ home: replica }) => replica)).toEqual([true, true, true, false]);
@@ -195,7 +195,7 @@ test('a key is located: its token, its homes, and who would stand in', async () 
   expect((await failureOf((options) => clients.topology.locate({}, options))).detail?.field).toBe('key');
 });
 
-test('the placement of a bucket is the table that keys are located by', async () => {
+test('the placement table of a bucket agrees with Locate', async () => {
   const placement = await clients.topology.getPlacement({});
   expect(placement).toMatchObject({ topologyEpoch: 1, hash: 'xxh64', replication: 3 });
   expect(placement.nodes).toEqual(['n1', 'n2', 'n3', 'n4'].map((id) => ({ id, address: `${id}:7400` })));
@@ -215,7 +215,7 @@ test('the placement of a bucket is the table that keys are located by', async ()
   expect(bad).toMatchObject({ code: 3, detail: { field: 'bucket' } });
 });
 
-test('the status of a node: itself, its figures, its alarms', async () => {
+test('the node status includes the node, its gauges and its alarms', async () => {
   const response = await clients.diagnostic.getNodeStatus({});
   expect(response.node?.id).toBe('n1');
   expect(response.gauges).toEqual({ requests_in_flight: 1 });
@@ -252,7 +252,7 @@ function view(node: string, response: VersionedRecord | 'absent' | 'damaged' | '
   return { node: nodeId(node), response: { kind: 'found', record: response, bytes: 77 } };
 }
 
-test('replicas are shown side by side, and what they mean together', async () => {
+test('InspectKey returns each replica and their merged state', async () => {
   const { replicas } = await clients.topology.locate({ key: { key: Buffer.from('k') } });
   const [first, second, third] = replicas.map((replica) => replica.nodeId) as [string, string, string];
   port.coordination.views = [
@@ -279,10 +279,10 @@ test('replicas are shown side by side, and what they mean together', async () =>
 });
 
 test.each([
-  [['absent', 'absent', 'absent'], 'No replica that answered has ever seen the key.'],
+  [['absent', 'absent', 'absent'], 'None of the replicas that responded has a record of the key.'],
   [
     ['unreachable', 'unreachable'],
-    'No replica answered, so nothing is known about the key. n1 and n2 gave no answer.',
+    'No replica responded, so the state of the key is unknown. n1 and n2 did not respond.',
   ],
   [[record(version(1, 'live'))], 'The key holds one version. It has one replica.'],
   [
@@ -293,12 +293,12 @@ test.each([
   [[record(version(1, 'expired'))], 'The key has expired. It has one replica.'],
   [
     [record(version(1, 'live')), 'absent', 'unreachable'],
-    'The key holds one version. n2 has not seen all of it; a read at QUORUM repairs that. n3 gave no answer.',
+    'The key holds one version. n2 is out of date; read the key at QUORUM to trigger a repair. n3 did not respond.',
   ],
   [
     [record(version(1, 'live'), version(2, 'deleted')), 'damaged'],
-    'The key holds 2 versions that raced, 1 of them deleted or expired: read them, merge, and put the result with the ' +
-      'context. The record on n2 failed its checksum: it is not served, and is replaced from the others at the next read or write.',
+    'The key holds 2 concurrent versions, 1 of them deleted or expired. Read them, merge them, and put the result with the ' +
+      'context. The record on n2 failed its checksum and is not served. The next read or write restores it from the other replicas.',
   ],
 ] as const)('explanation %#', (responses, sentence) => {
   const views = responses.map((response, index) => view(`n${index + 1}`, response));

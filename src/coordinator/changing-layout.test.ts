@@ -7,7 +7,7 @@ import {
   timeoutMs,
 } from '../../test/support/clusters/coordinated-cluster.ts';
 
-/** The replica serves by the next map, which node `a` gets some time later. */
+/** Moves the replica to the next cluster map, which node `a` receives later. */
 function behind(cluster: CoordinatedCluster, name: string, adopt: () => void): void {
   const replica = cluster.of(name);
   replica.reading = 'wrong-layout';
@@ -19,24 +19,24 @@ function behind(cluster: CoordinatedCluster, name: string, adopt: () => void): v
   });
 }
 
-test('a read that a replica refuses, because it has a newer map, is made anew under that map', async () => {
+test('retries a read under the newer map when a replica rejects the old one', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
   cluster.of('d').record = recordOf(5);
   behind(cluster, 'b', () => cluster.adopt('abd'));
   cluster.down.add(cluster.of('c').node);
   const result = await cluster.end(cluster.read('all', { strength: { kind: 'level', level: 'quorum' } }));
   expect(result).toMatchObject({ report: { layoutVersion: 5 } });
-  // Under the old map nobody would have asked it.
+  // Under the old map, this node would not have been queried.
   expect(cluster.of('c').calls).toEqual([]);
 });
 
-test('a read fails when the newer map does not come in time', async () => {
+test('a read fails if the newer map does not arrive in time', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').reading = 'wrong-layout';
   expect(await cluster.end(cluster.read('all'))).toMatchObject({ kind: 'replica-failure' });
 });
 
-test('under both maps a write needs its level among the present and among the next owners', async () => {
+test('in the joint phase a write must meet its level in both the old and the new replicas', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
   cluster.adopt('abc', 'both', 'ade');
   for (const name of 'de') cluster.of(name).merging = 'silent';
@@ -48,7 +48,7 @@ test('under both maps a write needs its level among the present and among the ne
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ kind: 'written' });
 });
 
-test('next owners that copy are sent a write, and do not count', async () => {
+test('learners receive a write but do not count toward its level', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
   cluster.adopt('abc', 'copy', 'abd');
   for (const name of 'bc') cluster.of(name).merging = 'silent';
@@ -56,7 +56,7 @@ test('next owners that copy are sent a write, and do not count', async () => {
   expect(cluster.of('d').calls).toEqual(['merge']);
 });
 
-test('a write that a home refuses is counted anew under the newer map, with the same version', async () => {
+test('resends the same version and restarts the count when a replica has a newer map', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
   cluster.of('c').merging = 'silent';
   behind(cluster, 'b', () => cluster.adopt('abd'));
@@ -73,7 +73,7 @@ test('a write that a home refuses is counted anew under the newer map, with the 
   expect(cluster.of('d').record).toEqual(recordOf(9));
 });
 
-test('homes that have refused a write are left hints where the newer map does not come in time', async () => {
+test('stores hints for replicas that rejected a write if the newer map does not arrive in time', async () => {
   const cluster = new CoordinatedCluster('abcde');
   for (const name of 'de') cluster.of(name).merging = 'wrong-layout';
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ report: { acked: 3 } });
@@ -82,7 +82,7 @@ test('homes that have refused a write are left hints where the newer map does no
   expect(cluster.missed.map(({ node }) => node)).toEqual(['d', 'e']);
 });
 
-test('a home syncs a write that its maker has synced, but owns no more', async () => {
+test('replicas fsync a write whose coordinating node fsynced it but is no longer a replica', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
   cluster.of('c').merging = 'silent';
   behind(cluster, 'b', () => cluster.adopt('bcd'));
@@ -90,7 +90,7 @@ test('a home syncs a write that its maker has synced, but owns no more', async (
   expect(written).toMatchObject({ kind: 'written', report: { synced: 2, layoutVersion: 5 } });
 });
 
-test('a write that waited while the map changed is begun under the new one', async () => {
+test('a write that was queued during a map change starts under the new map', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
   cluster.prepare = () => {
     cluster.adopt('bcd');
@@ -99,11 +99,11 @@ test('a write that waited while the map changed is begun under the new one', asy
   };
   const forwarded = { kind: 'result', bytes: Uint8Array.of(7) } as const;
   cluster.of('b').forwarding = forwarded;
-  // Node a is no home any more.
+  // Node a is no longer a replica.
   expect(await cluster.end(cluster.write('quorum'))).toEqual({ kind: 'forwarded', result: forwarded.bytes });
 });
 
-test('what another node has passed on may be passed on again under a newer map, and never under the same', async () => {
+test('a forwarded write is forwarded again only under a newer map', async () => {
   const cluster = new CoordinatedCluster('bcd', { fallbacks: 'a' });
   cluster.of('b').forwarding = { kind: 'result', bytes: Uint8Array.of(7) };
   expect(await cluster.end(cluster.write('quorum', { passedOnUnder: 3 }))).toMatchObject({

@@ -9,10 +9,10 @@ import { replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 
-/** A cluster whose node `a` holds one key, and whose disk answers when the test says so. */
+/** A cluster whose node `a` stores one key on a disk that the test controls. */
 class SlowCounter extends CoordinatedCluster {
   record: VersionedRecord | undefined;
-  /** One for each record write. */
+  /** One entry per record write. */
   readonly disk: PromiseWithResolvers<void>[] = [];
   #time = 0;
 
@@ -56,7 +56,7 @@ class SlowCounter extends CoordinatedCluster {
       },
       ...more,
     });
-    // Some fail before their test looks.
+    // Some updates fail before the test awaits them.
     running.catch(() => undefined);
     return running;
   }
@@ -70,7 +70,7 @@ function countOf(result: unknown): unknown {
   return valuesOf((result as Extract<WriteResult, { kind: 'written' }>).state?.fields ?? [])[0]?.value;
 }
 
-test('updates that come while the disk is busy are one record write, and each is told its own count', async () => {
+test('updates that arrive while the disk is busy share one write, and each returns its own count', async () => {
   const cluster = new SlowCounter();
   const first = cluster.add();
   const others = Array.from({ length: 20 }, () => cluster.add());
@@ -85,7 +85,7 @@ test('updates that come while the disk is busy are one record write, and each is
     others.map((_, index) => index + 2),
   );
   expect(cluster.of('b').calls).toEqual(['merge', 'merge']);
-  // Nothing is kept of a key that is quiet again.
+  // No state is kept for an idle key.
   const last = cluster.add();
   expect(cluster.disk.length).toBe(3);
   cluster.disk[2]?.resolve();
@@ -93,18 +93,18 @@ test('updates that come while the disk is busy are one record write, and each is
   expect(cluster.env.timersPending).toBeLessThanOrEqual(2);
 });
 
-test('as many as a record remembers are not kept waiting for the disk', () => {
+test('a full batch starts without waiting for the disk', () => {
   const cluster = new SlowCounter();
   for (let count = 0; count < 33; count++) cluster.add();
   expect(cluster.disk.length).toBe(2);
   expect(cluster.record?.clock[0]?.counter).toBe(33);
 });
 
-test('those that wait go on although others are always on their way to the disk', async () => {
+test('queued updates are not starved by a stream of other writes', async () => {
   const cluster = new SlowCounter();
   cluster.add();
   const waits = cluster.add();
-  // A touch is made alone, and at once.
+  // A touch is applied immediately and is never batched.
   cluster.update([]);
   expect(cluster.disk.length).toBe(2);
   cluster.disk[0]?.resolve();
@@ -113,7 +113,7 @@ test('those that wait go on although others are always on their way to the disk'
   expect(countOf(await cluster.end(waits))).toBe(2n);
 });
 
-test('what cannot be made with the others is refused alone, and a retry does not wait for them', async () => {
+test('an invalid update fails without affecting its batch, and a retry bypasses the queue', async () => {
   const cluster = new SlowCounter();
   const members = ['a', 'b', 'c', 'd'].map((text) => new TextEncoder().encode(text));
   const first = cluster.add();
@@ -129,7 +129,7 @@ test('what cannot be made with the others is refused alone, and a retry does not
   expect(await cluster.end(retry)).toMatchObject({ kind: 'context-not-reached' });
 });
 
-test('one that waits when its time is up is not applied, and of one that is being stored that is unknown', async () => {
+test('at the deadline, a queued update is not applied and an update being stored has an unknown outcome', async () => {
   const cluster = new SlowCounter();
   const now = cluster.env.clock.monotonicMs();
   const stored = cluster.add(1n, { deadlineMs: now + 900 });
@@ -145,7 +145,7 @@ test('one that waits when its time is up is not applied, and of one that is bein
   expect(cluster.record?.clock[0]?.counter).toBe(3);
 });
 
-test('a node that stood still does not make what waits for its disk: its clients have asked others by now', async () => {
+test('after a process pause, expired queued updates are not applied', async () => {
   const cluster = new SlowCounter();
   const first = cluster.add();
   const waits = [cluster.add(), cluster.add()];
@@ -158,7 +158,7 @@ test('a node that stood still does not make what waits for its disk: its clients
   expect(cluster.record?.clock[0]?.counter).toBe(1);
 });
 
-test('a disk that fails fails all that it was given together', async () => {
+test('a disk failure fails the whole batch', async () => {
   const cluster = new SlowCounter();
   const first = cluster.add();
   const others = [cluster.add(), cluster.add()];

@@ -1,6 +1,6 @@
 /**
- * Updates of a key that arrive while the disk stores an earlier update wait, and are then made together in one record write. So
- * 32 increments of a hot counter can share one write. Each update still has its own answer, request id and outcome.
+ * Batches updates of a hot key. Updates that arrive while an earlier one is being stored are queued, then combined into one record
+ * write, so 32 increments can share a write. Each update keeps its own response, request ID and outcome.
  */
 
 import { canJoin, type UpdateIntent } from '../core/causality/coordinated-update.ts';
@@ -30,32 +30,28 @@ export function isUpdate(operation: WriteOperation): operation is UpdateOperatio
   return 'changes' in operation.intent;
 }
 
-/** An update that waits, or that is made together with another one. */
+/** An update that is queued or is part of another update's batch. */
 interface WaitingUpdate {
   readonly operation: UpdateOperation;
   readonly plan: WritePlan;
   readonly response: PromiseWithResolvers<Response>;
-  /** Set once the update has been made together with another one. */
+  /** Set once the update has been applied as part of a batch. */
   made: MadeUpdate | undefined;
 }
 
-/** A key with updates that are being stored. */
 interface BusyKey {
   readonly name: string;
-  /** Record writes with updates that the disk has not taken yet. */
+  /** The number of this key's record writes that have not reached the disk yet. */
   storing: number;
   waiting: WaitingUpdate[];
 }
 
 /**
- * A record lists its last updates with request ids, which is how the other replicas learn of them. If one write had more, a retry
- * through another replica could count twice.
+ * Other replicas learn request IDs from the record's list of recent updates. If a batch were larger than that list, a retry through
+ * another replica could be applied twice.
  */
 const togetherMax = updatesMax;
-/**
- * Updates that are made together are all given up when the first deadline passes. So an update whose deadline is later by more
- * than this is made separately.
- */
+/** A batch fails at its first deadline, so an update whose deadline is later by more than this is not included. */
 const lessPatientMsMax = 500;
 const none: readonly never[] = [];
 
@@ -64,8 +60,7 @@ export class CombinedUpdates {
   readonly #keys = new RenewedMap<string, BusyKey>();
   readonly #storing = new SharedWait<BusyKey>((key) => {
     key.storing--;
-    // Updates that cannot be made together must not wait for the others, because there may always be another one on its way to
-    // the disk.
+    // Start the next update now. Waiting for all writes could starve it, because another may always be in flight.
     if (key.waiting.length > 0) this.#beginNext(key);
     else this.#goOn(key);
   });
@@ -76,7 +71,7 @@ export class CombinedUpdates {
     this.#deadlines = new Deadlines(parts.env, (update) => this.#timeIsUp(update));
   }
 
-  /** Called on a home of the key. Rejects with OperationError. */
+  /** Must be called on a replica of the key. Rejects with OperationError. */
   write(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     const key = this.#keys.get(nameOf(operation.recordKey));
     if (key === undefined || !canJoin(operation.intent)) return this.#begin(operation, plan);
@@ -87,7 +82,7 @@ export class CombinedUpdates {
     return update.response.promise;
   }
 
-  /** Makes an update when its turn comes, together with others that wait for the same key. */
+  /** Applies an update, together with any compatible updates that are queued for the same key. */
   async #begin(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     let joined: readonly WaitingUpdate[] = none;
     const name = nameOf(operation.recordKey);
@@ -106,7 +101,7 @@ export class CombinedUpdates {
         joined = others.filter((update) => update.made !== undefined);
         this.#follow(operation, others, queued);
         if (outcome.kind !== 'written' || made[0] === undefined) return queued;
-        // The client gets the value as it was before the later updates changed it.
+        // Return the value as it was before the later updates in the batch.
         return { outcome: { ...outcome, record: withState(outcome.record, made[0].state) }, stored };
       },
     };
@@ -122,13 +117,13 @@ export class CombinedUpdates {
       for (const update of joined) this.#end(update).reject(error);
       throw error;
     } finally {
-      // The update may have ended before its turn came.
+      // The update may have ended before it was applied.
       const key = this.#keys.get(name);
       if (key !== undefined) this.#goOn(key);
     }
   }
 
-  /** If this throws, none of the updates was made, and the others wait again. */
+  /** If `coordinate` throws, no update was applied, so `others` are requeued. */
   #coordinate<Result>(
     operation: UpdateOperation,
     others: readonly WaitingUpdate[],
@@ -142,7 +137,7 @@ export class CombinedUpdates {
     }
   }
 
-  /** Takes the updates that may be made together with this one out of the queue. */
+  /** Dequeues the updates that can be batched with `first`. */
   #takeWaiting(first: UpdateOperation): readonly WaitingUpdate[] {
     const key = this.#keys.get(nameOf(first.recordKey));
     if (key === undefined || key.waiting.length === 0 || !canJoin(first.intent)) return none;
@@ -158,10 +153,7 @@ export class CombinedUpdates {
     return taken;
   }
 
-  /**
-   * Makes later updates wait for the disk. Updates that could not be made with others wait again, and each learns the reason when
-   * its own turn comes.
-   */
+  /** Makes later updates wait for the disk. Requeues updates that the batch rejected, so each gets its own error later. */
   #follow(
     operation: UpdateOperation,
     others: readonly WaitingUpdate[],
@@ -205,14 +197,14 @@ export class CombinedUpdates {
     response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
-  /** Another caller answers the client now. */
+  /** Stops tracking the update's deadline. The caller becomes responsible for the response. */
   #end(update: WaitingUpdate): PromiseWithResolvers<Response> {
     this.#deadlines.delete(update);
     return update.response;
   }
 }
 
-/** Whether one write can satisfy what both clients ask for. */
+/** Returns whether one write can satisfy both requests. */
 function areAlike(first: UpdateOperation, other: UpdateOperation): boolean {
   return (
     first.bucket === other.bucket &&

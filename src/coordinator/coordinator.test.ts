@@ -8,7 +8,7 @@ import {
 } from '../../test/support/clusters/coordinated-cluster.ts';
 import { nodeId } from '../core/identity.ts';
 
-test('too few replicas up is known before anything is sent', async () => {
+test('fails before sending anything if too few replicas are up', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.down.add(nodeId('b')).add(nodeId('c'));
   const expected = { kind: 'not-enough-replicas', required: 2, alive: 1 };
@@ -17,12 +17,12 @@ test('too few replicas up is known before anything is sent', async () => {
   expect(cluster.replicas.flatMap(({ calls }) => calls)).toEqual([]);
 });
 
-test('one copy, and two', async () => {
+test('works with replication factors 1 and 2', async () => {
   const alone = new CoordinatedCluster('a');
   alone.of('a').record = recordOf(5);
   expect(await alone.end(alone.read('quorum'))).toMatchObject({ record: recordOf(5) });
   expect(await alone.end(alone.write('all'))).toMatchObject({ report: { acked: 1 } });
-  // The bucket had more copies when the write came.
+  // The bucket had a higher replication factor when the write arrived.
   expect(await alone.end(alone.write('two'))).toMatchObject({ report: { acked: 1 } });
   expect(await alone.end(alone.read('any'))).toMatchObject({ kind: 'invalid' });
   alone.of('a').reading = 'record-damaged';
@@ -38,7 +38,7 @@ test('one copy, and two', async () => {
   });
 });
 
-test('every replica is inspected, up or not', async () => {
+test('inspects every replica, including those that are down', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').record = recordOf(5);
   cluster.of('c').reading = 'not-sent';

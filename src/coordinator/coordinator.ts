@@ -1,8 +1,8 @@
 /**
- * The coordinator: any node takes any request, places the key, and carries the operation to its N home replicas. See Dynamo
- * (DeCandia et al., 2007), section 4.5, with Riak's rule that only a replica of the key makes new versions.
+ * Any node can coordinate any request: it places the key and sends the operation to the key's N replicas. See Dynamo (DeCandia et
+ * al., 2007), section 4.5, with Riak's rule that only a replica of the key creates versions.
  *
- * Availability is checked before anything is sent. Whatever fails after that has an unknown outcome.
+ * Availability is checked before anything is sent. Any failure after that has an unknown outcome.
  */
 
 import { mostResponses } from '../core/coordinator/consistency-level.ts';
@@ -75,10 +75,7 @@ export class Coordinator implements Coordination {
     return this.#sharedReads.read(operation);
   }
 
-  /**
-   * A home of the key makes the version: this node, or a home to which this node passes the write. If no home is up, this node
-   * keeps hints where the write allows that.
-   */
+  /** Creates the version locally or forwards the write to a replica. If no replica is up, stores hints if allowed. */
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
     if (result.kind !== 'misplaced') return result;
@@ -87,7 +84,7 @@ export class Coordinator implements Coordination {
     throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
   }
 
-  /** Throws OperationError. Not async, because every put comes through here. */
+  /** Throws OperationError. This method isn't async because it is on the hot path of every put. */
   #write(operation: WriteOperation): Promise<WriteResult | MisplacedWrite> {
     const plan = this.#plan(operation, 'new');
     if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
@@ -96,7 +93,7 @@ export class Coordinator implements Coordination {
       : new ReplicatedWrite(this.#deps, operation, plan).run();
   }
 
-  /** Finds a node that may make the version. If none does, other nodes keep hints for the write where that is enough. */
+  /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
   async #passOn(
     operation: WriteOperation,
     { placed, groups, fallbacks, standsIn }: WritePlan,
@@ -113,7 +110,7 @@ export class Coordinator implements Coordination {
     return new HintsOnlyWrite(this.#deps, operation, { placed, fallbacks, required }).run();
   }
 
-  /** Throws OperationError if too few nodes are up, unless the write has begun. */
+  /** Throws OperationError if too few nodes are up, unless the write has already started. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
@@ -132,7 +129,7 @@ export class Coordinator implements Coordination {
     return { placed, groups, fallbacks, alive: replicasUp + others, standsIn };
   }
 
-  /** Merges a record that was exported. Rejects with OperationError. */
+  /** Merges an exported record. Rejects with OperationError. */
   import(operation: ImportOperation): Promise<ImportResult> {
     return importRecord({ ...this.#deps, read: (reading) => this.read(reading) }, operation);
   }
@@ -147,12 +144,12 @@ export class Coordinator implements Coordination {
     return inspectKey(replicas.map(this.#deps.clientOf), { recordKey, placedBy }, timeoutMs);
   }
 
-  /** Compares and repairs the key's replicas when there is time. */
+  /** Schedules a background repair of the key. */
   repairLater(bucket: Bucket, recordKey: Uint8Array): void {
     this.#deps.repairs.later(bucket, recordKey);
   }
 
-  /** Background repairs that wait or run now. */
+  /** The number of queued or running background repairs. */
   get repairsPending(): number {
     return this.#deps.repairs.pending;
   }

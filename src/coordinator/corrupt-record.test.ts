@@ -14,10 +14,10 @@ import type { MergeOptions } from './replica-client.ts';
 
 for (const [how, down, known] of [
   ['is restored first', '', true],
-  ['that the others do not know is forgotten', '', false],
-  ['is kept where another home is down', 'c', true],
+  ['is discarded if no other replica has it', '', false],
+  ['is kept if another replica is down', 'c', true],
 ] as const) {
-  test(`a damaged record of this node ${how}`, async () => {
+  test(`a corrupt local record ${how}`, async () => {
     const cluster = new CoordinatedCluster('abc');
     for (const node of down) cluster.down.add(nodeId(node));
     const own = cluster.of('a');
@@ -38,7 +38,7 @@ for (const [how, down, known] of [
   });
 }
 
-test('a write is not made from nothing where its damaged record was not restored in time', async () => {
+test('a write does not start from an empty record if the corrupt record was not restored in time', async () => {
   const cluster = new CoordinatedCluster('abcde');
   for (const node of 'bcd') cluster.of(node).record = recordOf(5);
   const own = cluster.of('a');
@@ -47,7 +47,7 @@ test('a write is not made from nothing where its damaged record was not restored
   last.reading = 'timed-out';
   const read = last.read.bind(last);
   last.read = (...call) => {
-    // The damage is known, and this process stands still for longer than a repair may take.
+    // After the corruption is detected, the process pauses for longer than the repair timeout.
     if (last.calls.length > 0) cluster.env.advance(6_000);
     read(...call);
   };
@@ -65,7 +65,7 @@ test('a write is not made from nothing where its damaged record was not restored
   expect(forgot).toEqual([false, false]);
 });
 
-test('a home whose record is damaged takes no write, and is repaired', async () => {
+test('a replica with a corrupt record rejects the write and is repaired', async () => {
   const cluster = new CoordinatedCluster('abc');
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
   cluster.of('c').merging = 'record-damaged';
@@ -74,18 +74,18 @@ test('a home whose record is damaged takes no write, and is repaired', async () 
   expect(cluster.of('c').calls).toEqual(['merge', 'digest', 'digest', 'merge']);
 });
 
-/** A version that the other homes are sent after this node has stored it. */
+/** A replayed version, which is sent to the other replicas only after this node has stored it. */
 const madeBefore: Coordinate = () => queued({ ...madeOf(recordOf(9)), replayed: true });
 
 for (const isRestored of [true, false]) {
-  test(`a write whose record was damaged here meanwhile is ${isRestored ? 'stored again before' : 'unknown: no'} answer`, async () => {
+  test(`a write whose local record becomes corrupt ${isRestored ? 'is stored again before the response' : 'has an unknown outcome'}`, async () => {
     const cluster = new CoordinatedCluster('abc');
     const [own, other] = [cluster.of('a'), cluster.of('b')];
     if (!isRestored) own.merging = 'record-damaged';
     cluster.coordinate = madeBefore;
     const merge = other.merge.bind(other);
     other.merge = (...call) => {
-      // Stored here, and found damaged before the first other home has it: others restore it from what they hold.
+      // The stored record is found corrupt before another replica has the write, so the restored record lacks it.
       cluster.damage++;
       merge(...call);
     };
@@ -97,7 +97,7 @@ for (const isRestored of [true, false]) {
   });
 }
 
-test('a write whose record was damaged here is given up at once where too few others can restore it', async () => {
+test('a write with a corrupt local record fails immediately if too few replicas can restore it', async () => {
   const cluster = new CoordinatedCluster('abc');
   const [own, other] = [cluster.of('a'), cluster.of('b')];
   own.merging = 'record-damaged';
@@ -116,14 +116,14 @@ test('a write whose record was damaged here is given up at once where too few ot
   expect(own.calls.filter((call) => call === 'merge')).toHaveLength(1);
 });
 
-test('a damaged record is restored from what the others hold once the damage is known', async () => {
+test('restores a corrupt record from reads made after the corruption was detected', async () => {
   const cluster = new CoordinatedCluster('abc');
   const [other, corrupt] = [cluster.of('b'), cluster.of('c')];
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(5);
   corrupt.reading = 'record-damaged';
   const read = corrupt.read.bind(corrupt);
   corrupt.read = (...call) => {
-    // Acknowledged by this home and the damaged one after the other was read, and before the damage was met.
+    // This replica and the corrupt one acknowledge a write between the first read and the detection of the corruption.
     other.record = recordOf(5, 6);
     read(...call);
   };
@@ -139,14 +139,14 @@ test('a damaged record is restored from what the others hold once the damage is 
   cluster.coordinator.repairLater(bucket, recordKey);
   while (cluster.coordinator.repairsPending > 0) await Promise.resolve();
   expect(corrupt.record).toEqual(recordOf(5, 6));
-  // One that is only behind may have rotted since it was read: it is not restored from that.
+  // A stale replica may have become corrupt since it was read, so this repair must not count as a restore.
   expect([...origins].map(([name, seen]) => [name, ...seen])).toEqual([
     ['a', 'read-repair'],
     ['c', 'restore'],
   ]);
 });
 
-test('a read at ALL fails at a damaged record, and has it repaired', async () => {
+test('a read at ALL fails on a corrupt record and triggers its repair', async () => {
   const cluster = new CoordinatedCluster('abc');
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
   cluster.of('c').reading = 'record-damaged';
@@ -154,7 +154,7 @@ test('a read at ALL fails at a damaged record, and has it repaired', async () =>
   expect(cluster.of('c').calls).toContain('merge');
 });
 
-test('a damaged record is given up once all other homes have said that they hold nothing, and not before', async () => {
+test('discards a corrupt record only after all other replicas report that they have no record', async () => {
   const cluster = new CoordinatedCluster('abc');
   const [a, b, c] = ['a', 'b', 'c'].map((name) => cluster.of(name)) as [
     FakeReplica,
@@ -173,7 +173,7 @@ test('a damaged record is given up once all other homes have said that they hold
   expect(await repaired()).toBe(0);
   a.reading = 'record-damaged';
   expect(await repaired()).toBe(1);
-  // Each of these might know what it was.
+  // In each of these cases, a replica might have the record.
   b.record = recordOf(5);
   expect(await repaired()).toBe(0);
   b.record = undefined;
@@ -183,14 +183,14 @@ test('a damaged record is given up once all other homes have said that they hold
   cluster.down.add(c.node);
   expect(await repaired()).toBe(0);
   cluster.down.clear();
-  // Another's it is not for this node to give up.
+  // This node must not discard another node's corrupt record.
   a.reading = 'answer';
   b.reading = 'record-damaged';
   expect(await repaired()).toBe(0);
 });
 
 test.each([true, false])(
-  'a damaged record that nobody else has is given up if its bucket still exists: %s',
+  'discards an unrecoverable corrupt record only if its bucket still exists: %s',
   async (exists) => {
     const cluster = new CoordinatedCluster('abc');
     cluster.of('a').reading = 'record-damaged';

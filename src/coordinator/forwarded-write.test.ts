@@ -9,7 +9,7 @@ for (const [first, outcome] of [
   ['storage-failed', { kind: 'replica-failure', outcome: 'unknown' }],
   ['timed-out', { kind: 'quorum-timeout', outcome: 'unknown' }],
 ] as const) {
-  test(`a forwarded write whose first node says ${first}`, async () => {
+  test(`a forwarded write whose first node fails with ${first}`, async () => {
     const cluster = new CoordinatedCluster('bcd');
     cluster.of('b').forwarding = { kind: 'failed', reason: first };
     cluster.of('c').forwarding = { kind: 'result', bytes: Uint8Array.of(1) };
@@ -23,7 +23,7 @@ for (const [first, outcome] of [
   });
 }
 
-test('a forwarded write that no home took was not applied, and says why', async () => {
+test('a forwarded write that no replica accepted is not applied and reports the reason', async () => {
   const cluster = new CoordinatedCluster('bcd');
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ kind: 'not-enough-replicas' });
   cluster.of('c').forwarding = { kind: 'failed', reason: 'overloaded' };

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { CoordinatedCluster } from '../../test/support/clusters/coordinated-cluster.ts';
 import { nodeId } from '../core/identity.ts';
 
-test('ANY keeps hints when no home is up, and when those that seemed up cannot be reached', async () => {
+test('ANY stores hints when all replicas are down or turn out to be unreachable', async () => {
   const cluster = new CoordinatedCluster('bcd');
   expect(await cluster.end(cluster.write('any'))).toMatchObject({
     versionsHeld: 0,
@@ -19,7 +19,7 @@ test('ANY keeps hints when no home is up, and when those that seemed up cannot b
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('sloppy: nodes that follow the homes stand in for those that are down, each for another one', async () => {
+test('sloppy: each unavailable replica gets a different fallback node', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
   for (const name of ['b', 'c']) {
     cluster.down.add(nodeId(name));
@@ -30,7 +30,7 @@ test('sloppy: nodes that follow the homes stand in for those that are down, each
     report: { acked: 1, hinted: 1 },
   });
   expect([cluster.of('d').keptFor, cluster.of('e').keptFor]).toEqual([['b'], []]);
-  // What no other node keeps is kept here.
+  // This node stores the hints that no fallback node stores.
   expect(cluster.missed.map(({ node }) => node)).toEqual(['c']);
   expect(await cluster.end(cluster.write('all', { handoff: 'sloppy' }))).toMatchObject({
     report: { acked: 1, hinted: 2 },
@@ -39,7 +39,7 @@ test('sloppy: nodes that follow the homes stand in for those that are down, each
   expect(cluster.missed.length).toBe(1);
 });
 
-test('sloppy: nobody stands in while enough homes are up, and too few nodes in all are known before anything is sent', async () => {
+test('sloppy: uses no fallback node while enough replicas are up, and fails early if too few nodes are up', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
   cluster.down.add(nodeId('c'));
   cluster.of('c').merging = 'not-sent';
@@ -57,7 +57,7 @@ test('sloppy: nobody stands in while enough homes are up, and too few nodes in a
   expect(cluster.of('b').calls.length).toBe(sent);
 });
 
-test('sloppy: the next node is asked when one has no room, and the outcome is open when none is left', async () => {
+test('sloppy: tries the next fallback node when one is full, and reports an unknown outcome when none is left', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
   for (const name of ['b', 'c']) cluster.of(name).merging = 'lost';
   cluster.of('d').keeping = { kind: 'full' };
@@ -72,11 +72,11 @@ test('sloppy: the next node is asked when one has no room, and the outcome is op
     answered: 1,
     failures: [{ node: 'b' }, { node: 'c' }, { node: 'd', reason: 'overloaded' }, { node: 'e' }],
   });
-  // Each home is left a hint here, once nobody else keeps it.
+  // This node stores a hint for each replica that has no fallback node.
   expect(cluster.missed.map(({ node }) => node).sort()).toEqual(['b', 'b', 'c', 'c']);
 });
 
-test('sloppy: where no home is up this node makes the version, and as many others as the level asks for keep it', async () => {
+test('sloppy: with no replica up, this node creates the version and enough fallback nodes store it', async () => {
   const cluster = new CoordinatedCluster('bcd', { fallbacks: 'ef' });
   for (const name of 'bcd') cluster.down.add(nodeId(name));
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ kind: 'not-enough-replicas', alive: 0 });
@@ -104,7 +104,7 @@ test('sloppy: where no home is up this node makes the version, and as many other
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('sloppy: a home that can be reached coordinates, and this node counts as one that can stand in', async () => {
+test('sloppy: a reachable replica coordinates, and this node counts as a fallback node', async () => {
   const cluster = new CoordinatedCluster('bcd', { fallbacks: '' });
   for (const name of 'cd') cluster.down.add(nodeId(name));
   cluster.of('b').forwarding = { kind: 'result', bytes: Uint8Array.of(1) };
@@ -112,7 +112,7 @@ test('sloppy: a home that can be reached coordinates, and this node counts as on
     kind: 'forwarded',
     result: Uint8Array.of(1),
   });
-  // And keeps hints when the home turns out to be away.
+  // This node stores hints if the replica turns out to be unreachable.
   cluster.of('b').forwarding = { kind: 'failed', reason: 'not-sent' };
   expect(await cluster.end(cluster.write('one', { handoff: 'sloppy' }))).toMatchObject({
     report: { hinted: 2 },
@@ -122,14 +122,14 @@ test('sloppy: a home that can be reached coordinates, and this node counts as on
   });
 });
 
-test('a write that only hints can hold is not begun after its deadline', async () => {
+test('a hints-only write does not start after its deadline', async () => {
   const cluster = new CoordinatedCluster('bcd', { fallbacks: 'a' });
   const begun: boolean[] = [];
   cluster.hinted = async (_key, _targets, _intent, mayBegin) => {
     begun.push(mayBegin());
     return { kind: 'abandoned' };
   };
-  // The last home cannot be sent the write, and this process stands still meanwhile.
+  // The process pauses while the send to the last replica fails.
   const last = cluster.of('d');
   const forward = last.forward.bind(last);
   last.forward = (...call) => {

@@ -1,7 +1,7 @@
 /**
- * A write while no home of its key is up, at level ANY or with sloppy hand-off. This node makes the version and keeps a hint for
- * every home. Then other nodes also keep a hint, each for another home, until there are as many as the level asks for (Dynamo,
- * section 4.6). A node that cannot keep one is replaced by the next.
+ * A write at level ANY or with sloppy handoff while none of the key's replicas is up. This node creates the version and stores a
+ * hint for every replica. Fallback nodes then each store a hint for a different replica until the consistency level is met (Dynamo,
+ * section 4.6). If a fallback node fails, the next one is tried.
  */
 
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
@@ -14,9 +14,8 @@ import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, Placed } from './replica-client.ts';
 import type { LeftHints } from './replicated-write.ts';
 
-/** Keeps durable hints. */
 export interface HintedWrites extends LeftHints {
-  /** Makes the version on this node, for writes that may count hints if no home replica is up. */
+  /** Creates the version on this node and stores it as durable hints. */
   write(
     key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
     targets: readonly NodeId[],
@@ -31,21 +30,21 @@ export interface HintsOnlyDependencies extends CoordinatorParts {
 
 export interface HintsOnlyPlan {
   readonly placed: Placed;
-  /** The nodes that may keep a hint, best first, without this one. */
+  /** The candidate fallback nodes in order of preference, excluding this node. */
   readonly fallbacks: readonly NodeId[];
-  /** How many nodes must keep hints, this one included. */
+  /** The number of nodes that must store hints, including this node. */
   readonly required: number;
 }
 
 type State =
-  /** The write waits for its turn. */
+  /** The write is queued. */
   | 'waiting'
-  /** This node makes the version and stores its hints. */
+  /** This node is creating the version and storing its hints. */
   | 'storing'
-  /** This node keeps its hints, and others are asked to keep one. */
+  /** This node has stored its hints and is waiting for fallback nodes. */
   | 'asking'
   | 'decided'
-  /** The time was up before this node had stored its hints, and the caller was told. */
+  /** The deadline passed before this node stored its hints, and the caller has received an error. */
   | 'overdue';
 
 export class HintsOnlyWrite {
@@ -55,13 +54,12 @@ export class HintsOnlyWrite {
   readonly #response: PromiseWithResolvers<WriteResult> = Promise.withResolvers<WriteResult>();
   readonly #timer: Timer;
   #state: State = 'waiting';
-  /** Other nodes that were asked to keep a hint and have not answered. */
+  /** Fallback nodes that have not responded yet. */
   readonly #waiting = new Set<NodeId>();
   readonly #failures: ReplicaFailure[] = [];
   #next = 0;
-  /** How long the other nodes may take. */
   #timeoutMs = 0;
-  /** The number of nodes that keep hints, including this one. */
+  /** The number of nodes that have stored hints, including this node. */
   #kept = 1;
 
   constructor(dependencies: HintsOnlyDependencies, operation: WriteOperation, plan: HintsOnlyPlan) {
@@ -86,7 +84,7 @@ export class HintsOnlyWrite {
 
   #mayBegin(): boolean {
     if (this.#state === 'overdue') return false;
-    // After a standstill this may run before the timer, and the client may have sent the write to another node.
+    // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#timer.cancel();
       this.#timeIsUp();
@@ -105,11 +103,10 @@ export class HintsOnlyWrite {
     const report = { achieved, acked: 0, hinted, synced: 0, replayed, coordinator, layoutVersion };
     this.#state = 'asking';
     this.#timeoutMs = this.#remainingMs();
-    // The number of versions is not known, because hints for a key do not contain everything that its replicas hold.
+    // The number of versions is unknown, because hints don't contain everything that the replicas store.
     this.#askOthers(bytes, { kind: 'written', dot, context, versionsHeld: 0, state: record.state, report });
   }
 
-  /** The caller waits no longer. */
   #timeIsUp(): void {
     if (this.#state === 'asking') {
       for (const node of this.#waiting) this.#failures.push({ node, reason: 'timed-out' });
@@ -122,7 +119,7 @@ export class HintsOnlyWrite {
     this.#response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
-  /** Asks as many nodes as are still needed. Answers when enough nodes keep a hint, or when that is no longer possible. */
+  /** Sends hints to as many nodes as are still needed. Responds once the level is met or can no longer be met. */
   #askOthers(bytes: Uint8Array, result: WriteResult): void {
     const { fallbacks, required } = this.#plan;
     while (this.#state === 'asking' && this.#kept + this.#waiting.size < required) {
@@ -162,7 +159,7 @@ export class HintsOnlyWrite {
     );
   }
 
-  /** Too few nodes keep hints. The outcome is unknown, because this node will deliver its own hints in any case. */
+  /** Fails with an unknown outcome, because this node will deliver its own hints regardless. */
   #fail(): void {
     this.#state = 'decided';
     this.#timer.cancel();

@@ -1,4 +1,4 @@
-/** Questions to all replicas of a key: what each holds, and which of them knows a write with a given request id. */
+/** Queries all replicas of a key, either for their records or for a write with a given request ID. */
 
 import { MalformedError } from '../core/binary.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
@@ -9,13 +9,13 @@ import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
 
-/** A key, and the number of the map by which it was placed. */
+/** A key and the map version that was used to place it. */
 export interface AskedKey {
   readonly recordKey: Uint8Array;
   readonly placedBy: number;
 }
 
-/** What every replica holds for the key, in the given order. A replica that cannot be asked is part of the answer. */
+/** Returns each replica's view of the key, in the order of `clients`. Unreachable replicas are included. */
 export function inspectKey(
   clients: readonly ReplicaClient[],
   { recordKey, placedBy }: AskedKey,
@@ -51,7 +51,7 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
         throw error;
       }
     case 'digest':
-      return { kind: 'unreachable', why: 'answered a digest to a question for the record' };
+      return { kind: 'unreachable', why: 'returned a digest instead of the record' };
     case 'failed':
       if (response.reason === 'record-damaged') return { kind: 'damaged' };
       return { kind: 'unreachable', why: response.reason };
@@ -68,8 +68,8 @@ export type FoundWrite =
     };
 
 /**
- * Asks all replicas. One replica that knows the write is enough. "Not seen" has to wait for all answers, because a write of
- * unknown outcome may have reached one replica only. It is the answer if the replicas that do not know the write meet the level.
+ * Resolves as soon as any replica has the write. `not-seen` must wait for every replica, because a write with an unknown outcome
+ * may have reached only one. It also requires that the replicas without the write meet the consistency level.
  */
 export function findWrite(
   clients: readonly ReplicaClient[],

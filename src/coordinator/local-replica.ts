@@ -1,4 +1,4 @@
-/** This node's own replica as the coordinator sees it. It gives the same answers as a peer, without the network. */
+/** The coordinator's client for the local replica. It behaves like a peer, without the network. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { Dot } from '../core/causality/clocks.ts';
@@ -18,7 +18,6 @@ import type {
   ReplicaReadResponse,
 } from './replica-client.ts';
 
-/** What the replica holds for a key. */
 export type LocalRead =
   | {
       readonly kind: 'found';
@@ -32,15 +31,12 @@ export type LocalRead =
   | { readonly kind: 'absent' }
   | { readonly kind: 'damaged' };
 
-/**
- * What this node's replica does. Every method throws EngineError, and MalformedError for bytes that are no record key. A merge also
- * rejects with WrongLayoutError.
- */
+/** All methods throw EngineError, or MalformedError for an invalid record key. `merge` can reject with WrongLayoutError. */
 export interface LocalRecords {
   read(recordKey: Uint8Array): LocalRead;
   /**
-   * Whether a hint may be older than a deletion that was collected here. `receiverMark`: the newest mark of this store that was
-   * known when the hint was kept.
+   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is this store's latest
+   * watermark that was known when the hint was stored.
    */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean;
   merge(
@@ -61,7 +57,7 @@ export interface LocalReplicaDependencies {
   readonly records: LocalRecords;
   readonly layout: Pick<PlacingLayout, 'serving'>;
   readonly timers: Timers;
-  /** Called with errors that only a bug can cause. The coordinator only learns that the call failed. */
+  /** Called for errors that indicate a bug. The coordinator sees only a failed call. */
   readonly onUnexpected: (error: unknown) => void;
 }
 
@@ -76,7 +72,7 @@ export class LocalReplica implements ReplicaClient {
     this.#deps = dependencies;
   }
 
-  /** Answers before it returns. */
+  /** Calls `done` synchronously. */
   read(
     recordKey: Uint8Array,
     digestOnly: boolean,
@@ -98,7 +94,7 @@ export class LocalReplica implements ReplicaClient {
     done(response);
   }
 
-  /** Gives up after `timeoutMs`, like the link to a peer, because the disk may take longer. */
+  /** Times out after `timeoutMs` like a peer call, because the disk can be slow. */
   merge(
     recordKey: Uint8Array,
     record: Uint8Array,
@@ -114,7 +110,7 @@ export class LocalReplica implements ReplicaClient {
     }
     const response = this.#inTime(timeoutMs, done);
     const { origin, sync, receiverMark } = options;
-    // The hint was kept for a node that is no longer a home, and this node is one now. So it is checked like a hint from a peer.
+    // The hint was stored for a former replica that this node has replaced, so check it like a hint from a peer.
     if (origin === 'hint' && this.#isOutdated(recordKey, record, receiverMark ?? 0)) {
       response({ kind: 'failed', reason: 'outdated' });
       return;
@@ -135,7 +131,7 @@ export class LocalReplica implements ReplicaClient {
       .catch(onUnexpected);
   }
 
-  /** The same as `done`, but with the answer `timed-out` if there is none after `timeoutMs`. */
+  /** Wraps `done` so that it receives `timed-out` if there is no response within `timeoutMs`. */
   #inTime<Response>(timeoutMs: number, done: (response: Response | FailedCall) => void): typeof done {
     let isResponded = false;
     const response = (given: Response | FailedCall): void => {
@@ -148,7 +144,7 @@ export class LocalReplica implements ReplicaClient {
     return response;
   }
 
-  /** False for a key that cannot be placed, because the merge refuses it. */
+  /** Returns false for a key that can't be placed, because the merge will reject it. */
   #isOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean {
     try {
       return this.#deps.records.isHintOutdated(recordKey, record, receiverMark);
@@ -189,11 +185,11 @@ export class LocalReplica implements ReplicaClient {
   }
 
   keepHint(): never {
-    throw new Error('assertion failed: a node does not stand in for itself');
+    throw new Error('assertion failed: a node cannot be its own fallback node');
   }
 
   forward(): never {
-    throw new Error('assertion failed: a node does not forward to itself');
+    throw new Error('assertion failed: a node cannot forward a write to itself');
   }
 }
 

@@ -1,4 +1,4 @@
-/** One client operation in the store's own terms: what services pass to the coordinator, and what they get back. */
+/** The operations that services pass to the coordinator, and their results. */
 
 import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
@@ -10,13 +10,13 @@ import type { Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
 
 export interface ReadOperation {
   readonly bucket: Bucket;
-  /** Bucket, zero byte, key: see core/layout/record-key.ts. */
+  /** The bucket name, a zero byte and the key. See core/layout/record-key.ts. */
   readonly recordKey: Uint8Array;
   readonly strength: Strength;
-  /** Weaker levels that the caller accepts, in order, when `strength` cannot be met in time. */
+  /** Weaker levels to try, in order, if `strength` can't be met in time. */
   readonly fallback: readonly ConsistencyLevel[];
   readonly minContext: CausalContext | undefined;
-  /** Monotonic milliseconds at which the coordinator gives up: the client's deadline, minus the time for the way back. */
+  /** The client's deadline minus the time to send the response, in monotonic milliseconds. */
   readonly deadlineMs: number;
 }
 
@@ -24,7 +24,7 @@ export interface ReadReport {
   readonly achieved: Strength;
   readonly asked: number;
   readonly answered: number;
-  /** Replicas that already held the answer. */
+  /** The number of replicas that already had the result. */
   readonly agreed: number;
   readonly repairStarted: boolean;
   readonly coordinator: NodeId;
@@ -32,7 +32,7 @@ export interface ReadReport {
 }
 
 export interface ReadResult {
-  /** `undefined`: never written, as far as the replicas that were asked know. Deletions and expired versions are included. */
+  /** Includes tombstones and expired versions. `undefined` if none of the queried replicas has a record. */
   readonly record: VersionedRecord | undefined;
   readonly report: ReadReport;
 }
@@ -45,19 +45,19 @@ export interface WriteOperation {
   readonly durability: Durability;
   readonly handoff: Handoff;
   readonly deadlineMs: number;
-  /** Encodes the write as `kindred.v1.Operation`, for a node that is no home of the key and passes the write on. */
+  /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
-  /** The number of the map under which another node has passed the write on. Under the same map it is not passed on again. */
+  /** The map version under which the write was forwarded here. It is never forwarded again under the same version. */
   readonly passedOnUnder: number | undefined;
 }
 
 export interface WriteReport {
   readonly achieved: Strength;
   readonly acked: number;
-  /** Unreachable homes for which a node durably kept a hint when the write was answered, where hints count. */
+  /** The number of unreachable replicas with a durable hint at the time of the response, if hints count toward the level. */
   readonly hinted: number;
   readonly synced: number;
-  /** The request id was known already, and nothing new was written. */
+  /** True if the request ID was already known, so nothing new was written. */
   readonly replayed: boolean;
   readonly coordinator: NodeId;
   readonly layoutVersion: number;
@@ -67,18 +67,18 @@ export type WriteResult =
   | {
       readonly kind: 'written';
       readonly dot: Dot;
-      /** Covers this write and what it superseded, but no sibling that the writer has never read. */
+      /** Covers this write and the versions that it superseded, but not siblings that the writer has never read. */
       readonly context: CausalContext;
-      /** Versions that the coordinating replica held right after the write. 0: not known. */
+      /** The number of versions on the coordinating replica right after the write, or 0 if unknown. */
       readonly versionsHeld: number;
-      /** The value that updates have made of the key. `undefined`: there were none. */
+      /** The key's CRDT state, if any. */
       readonly state?: TypedState | undefined;
       readonly report: WriteReport;
     }
-  /** Another node carried out the operation. `result`: its encoded `kindred.v1.OperationResult`, an answer or an error. */
+  /** Another node ran the operation. `result` is its encoded `kindred.v1.OperationResult`, which may be an error. */
   | { readonly kind: 'forwarded'; readonly result: Uint8Array };
 
-/** One replica's own view of a key, for diagnosis. */
+/** One replica's view of a key, for diagnostics. */
 export interface ReplicaView {
   readonly node: NodeId;
   readonly response:
@@ -88,19 +88,16 @@ export interface ReplicaView {
     | { readonly kind: 'unreachable'; readonly why: string };
 }
 
-/**
- * Where a write with a request id is known: `applied` with its dot, or not seen by the replicas that answered. It may have been
- * superseded and forgotten since.
- */
+/** The result of a request ID lookup. A `not-seen` write may have been applied, then superseded and forgotten. */
 export type WriteOutcomeResult =
   | { readonly kind: 'applied'; readonly dot: Dot }
   | { readonly kind: 'not-seen' };
 
-/** What the client-facing services need of the coordinator. All methods reject with OperationError. */
+/** The coordinator's interface for client-facing services. All methods reject with OperationError. */
 export interface Coordination {
   read(operation: ReadOperation): Promise<ReadResult>;
   write(operation: WriteOperation): Promise<WriteResult>;
-  /** Asks every home replica, up or not, what it holds. Never fails as a whole. */
+  /** Queries every replica, including those that are down. An unreachable replica does not fail the call. */
   inspect(recordKey: Uint8Array, bucket: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]>;
   findWrite(operation: ReadOperation, requestId: Uint8Array): Promise<WriteOutcomeResult>;
 }

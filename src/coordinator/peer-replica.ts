@@ -1,4 +1,4 @@
-/** A replica on another node: calls over its peer link, and what their results mean to the coordinator. */
+/** The coordinator's client for a replica on another node. */
 
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
@@ -50,7 +50,7 @@ export class PeerReplica implements ReplicaClient {
       const { found, record, digest } = reply.value;
       if (digestOnly) {
         if (!found) return done({ kind: 'digest', digest: absentDigest });
-        // An empty digest would mean that the replica holds nothing.
+        // Reject a malformed digest, because an empty one would be read as "no record".
         if (digest.length !== digestLength) return done(failed('lost'));
         return done({ kind: 'digest', digest: digestName(digest) });
       }
@@ -143,7 +143,7 @@ function failureOf(outcome: RequestFailure): FailedCall {
     case 'error':
       return failed(reasonOf(outcome.error.kind));
     case 'not-sent':
-      // Trying again would not help. Hints and repairs must be able to tell this from an unreachable peer.
+      // Retrying an oversized request can't succeed, so hints and repairs must not mistake it for an unreachable peer.
       return failed(outcome.reason === 'too-large' ? 'refused' : 'not-sent');
     case 'lost':
       return failed('lost');
@@ -160,7 +160,7 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
   switch (kind) {
     case ReplicaError_Kind.KIND_OVERLOADED:
     case ReplicaError_Kind.KIND_EXPIRED:
-      // The peer refused the call before it did anything.
+      // The peer rejected the call before doing any work.
       return 'overloaded';
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
       return 'storage-failed';
@@ -173,7 +173,7 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
     case ReplicaError_Kind.KIND_INVALID:
       return 'refused';
     default:
-      // The peer sent a kind of error that this release does not know. It may have done something.
+      // This release doesn't know the error kind, so assume that the peer may have applied the request.
       return 'lost';
   }
 }

@@ -12,7 +12,7 @@ import { encodeRecord } from '../core/causality/record-codec.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import type { ReadOperation } from './operation.ts';
 
-test('a quorum read repairs before it answers', async () => {
+test('a quorum read repairs before it responds', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').record = recordOf(5);
   const result = await cluster.end(cluster.read('quorum'));
@@ -24,7 +24,7 @@ test('a quorum read repairs before it answers', async () => {
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('repair after the answer: a quorum read is not answered while the replica that was behind has not stored the repair', async () => {
+test('a quorum read does not respond until the stale replica has stored the repair', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').record = recordOf(5);
   const repairs: (() => void)[] = [];
@@ -40,7 +40,7 @@ test('repair after the answer: a quorum read is not answered while the replica t
   expect(await cluster.end(read)).toMatchObject({ record: recordOf(5), report: { answered: 2 } });
 });
 
-test('a quorum read does not show a request that a replica knows to be replaced', async () => {
+test('a quorum read does not return a write that a replica knows is superseded', async () => {
   const cluster = new CoordinatedCluster('abc');
   const [a, b] = [cluster.of('a'), cluster.of('b')];
   a.record = recordOf(1);
@@ -58,7 +58,7 @@ test('a quorum read does not show a request that a replica knows to be replaced'
   expect(a.record).toEqual(cleaned);
 });
 
-test('a repair that was not brought to the disk does not count as one', async () => {
+test('a repair that was not fsynced does not count', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('a').record = recordOf(5);
   cluster.of('b').merge = (_key, _bytes, _options, _timeoutMs, done) =>
@@ -68,7 +68,7 @@ test('a repair that was not brought to the disk does not count as one', async ()
   expect(cluster.of('c').record).toEqual(recordOf(5));
 });
 
-test('a weaker level that the caller accepts has time to fetch and repair', async () => {
+test('reserves time for a fallback level to fetch and repair', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('a').record = recordOf(5);
   cluster.of('b').record = recordOf(6);
@@ -81,7 +81,7 @@ test('a weaker level that the caller accepts has time to fetch and repair', asyn
   expect(cluster.env.clock.monotonicMs()).toBeLessThan(timeoutMs);
 });
 
-test('reads fail with what was needed and what was got', async () => {
+test('a failed read reports the required and received responses', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').reading = 'silent';
   cluster.of('c').reading = 'storage-failed';
@@ -106,7 +106,7 @@ test('reads fail with what was needed and what was got', async () => {
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('a slow answer is hedged with one replica more', async () => {
+test('hedges a slow read to one more replica', async () => {
   const cluster = new CoordinatedCluster('abc', { hedgeFactor: 3 });
   cluster.usualMs = 10;
   cluster.of('b').reading = 'silent';
@@ -118,7 +118,7 @@ test('a slow answer is hedged with one replica more', async () => {
   expect([cluster.hedges, cluster.env.timersPending]).toEqual([1, 0]);
 });
 
-test('at ONE the own copy is read and nobody else is asked, unless it cannot be read or lacks what the reader has seen', async () => {
+test('a read at ONE uses only the local replica unless that is unreadable or behind min_context', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('a').record = recordOf(7);
   cluster.of('b').record = recordOf(5, 7);
@@ -145,7 +145,7 @@ test('at ONE the own copy is read and nobody else is asked, unless it cannot be 
   });
 });
 
-test('below quorum the repair comes after the answer', async () => {
+test('below QUORUM, repair runs after the response', async () => {
   const cluster = new CoordinatedCluster('abc', { repairChance: 1 });
   cluster.of('b').record = recordOf(5);
   expect(await cluster.end(cluster.read('one'))).toMatchObject({ record: undefined });
@@ -153,7 +153,7 @@ test('below quorum the repair comes after the answer', async () => {
   expect(cluster.coordinator.repairsPending).toBe(0);
 });
 
-test('one that knows a write is enough; not to know it takes as many as the level', async () => {
+test('finding a write takes one replica, but reporting it as not seen must meet the level', async () => {
   const cluster = new CoordinatedCluster('abc');
   const id = new Uint8Array(16);
   const operation: ReadOperation = {
@@ -184,11 +184,11 @@ for (const [path, calls] of [
   ['hedge-at-once', [['read'], ['digest'], ['read']]],
   ['repair-needlessly', [['read', 'read'], ['digest', 'digest'], ['digest']]],
 ] as const) {
-  test(`a read on the rare path ${path} answers the same`, async () => {
+  test(`a read returns the same result with fault injection point ${path}`, async () => {
     const cluster = new CoordinatedCluster('abc', { hedgeFactor: 1 });
     for (const replica of cluster.replicas) replica.record = recordOf(1);
     cluster.env.rarePaths.add(path);
-    // Slow enough for the hedge to come first.
+    // Slow enough to trigger the hedge.
     if (path === 'hedge-at-once') cluster.of('b').reading = 'silent';
     const result = await cluster.end(cluster.read('quorum'));
     expect(result).toMatchObject({ record: recordOf(1), report: { answered: 2, repairStarted: false } });
@@ -198,7 +198,7 @@ for (const [path, calls] of [
   });
 }
 
-test('a repair that is dropped on a rare path is found by the next read', async () => {
+test('the next read detects a repair that fault injection dropped', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('a').record = recordOf(1);
   cluster.of('b').record = recordOf(1, 2);

@@ -1,4 +1,4 @@
-/** The reading half of the coordinator: reads at a level, and has replicas repaired that lack something. */
+/** The coordinator's read path: reads at a consistency level and repairs stale replicas. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
@@ -30,14 +30,14 @@ export interface ReadCoordinatorDependencies extends CoordinatorParts {
 }
 
 export interface ReadCoordinatorOptions {
-  /** A read asks one more replica after this many times the usual latency; 0: never. */
+  /** A read is hedged to one more replica after this multiple of the usual latency. 0 disables hedging. */
   readonly hedgeFactor: number;
   readonly hedgeMsMin: number;
-  /** Chance that a read below QUORUM is checked against all replicas afterwards, from 0 to 1. */
+  /** The probability, from 0 to 1, that a read below QUORUM is checked against all replicas afterward. */
   readonly repairChance: number;
 }
 
-/** How long this node's own replica may take. It answers at once. */
+/** The timeout for the local replica, which responds synchronously. */
 const localMs = 1;
 
 export class ReadCoordinator {
@@ -64,7 +64,7 @@ export class ReadCoordinator {
       if (here !== undefined) return here;
     }
     const nearest = lists.up(replicas);
-    // Rare path, safe: the order only saves time, and any home may answer.
+    // This fault injection is safe because the order only affects latency, and any replica may respond.
     const candidates = env.rarePath('read-farthest-first') ? nearest.toReversed() : nearest;
     const levels: Strength[] = [strength];
     const attempts = [wanted];
@@ -73,7 +73,7 @@ export class ReadCoordinator {
       levels.push(weaker);
       attempts.push(attemptOf(weaker, owners));
     }
-    // Levels that the available homes cannot meet are not tried.
+    // Skip levels that the available replicas can't meet.
     const isUp = (node: NodeId): boolean => candidates.includes(node);
     const first = attempts.findIndex(({ groups }) => lackingGroup(groups, isUp) === undefined);
     if (first < 0) throw tooFewUp((attempts.at(-1) as ReadAttempt).groups, isUp);
@@ -81,7 +81,7 @@ export class ReadCoordinator {
     if (result.kind === 'wrong-layout' && (await lists.placeableAnew(placed, operation.deadlineMs)))
       return await this.read(operation);
     if (result.kind !== 'answer') {
-      // A failed read also triggers repairs. Otherwise a damaged record that is read only at ALL would never be repaired.
+      // A failed read also triggers repair. Otherwise a corrupt record that is only read at ALL would never be repaired.
       if (result.core.behind().length > 0) repairs.later(bucket, recordKey);
       throw readFailure(result.kind, result.core, candidates.length);
     }
@@ -93,7 +93,7 @@ export class ReadCoordinator {
     checkSiblings(this.#deps, bucket, recordKey, record);
     const checkAll =
       (!blocking && env.random.fraction() < this.#options.repairChance) ||
-      // Rare path, safe: the repair merges only what the replicas hold already.
+      // This fault injection is safe because a repair only merges data that the replicas already have.
       env.rarePath('repair-needlessly');
     if (behind.length > 0 || checkAll) repairs.later(bucket, recordKey);
     return {
@@ -111,8 +111,8 @@ export class ReadCoordinator {
   }
 
   /**
-   * Reads a key that this node has a copy of, if one answer is enough. This takes no run, no promise and no other node.
-   * `undefined`: one answer is not enough, or the copy cannot be read. Then others are asked.
+   * The fast path for reads that need one response: reads the local replica without a `ReadRun` or a promise. Returns `undefined`
+   * if the local replica is not sufficient or can't be read.
    */
   #readHere(
     operation: ReadOperation,
@@ -120,7 +120,7 @@ export class ReadCoordinator {
   ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
     const { env, self, clientOf, repairs } = this.#deps;
-    // Rare path, safe: the other way reads the same from any replica.
+    // The fault injection below is safe because the regular path can read from any replica.
     if (minContext !== undefined || !owners.every((nodes) => nodes.includes(self))) return undefined;
     if (env.rarePath('read-farthest-first')) return undefined;
     const copy = readOnce(clientOf(self), recordKey, layoutVersion);
@@ -177,7 +177,7 @@ export class ReadCoordinator {
         bucket: operation.bucket,
         placedBy: layoutVersion,
         candidates,
-        // This read only notices damaged records. The repair has to read the other replicas after that.
+        // This read only detects corruption. To restore a record, the repair must read the other replicas afterward.
         restoreFrom: undefined,
         attempts,
         minContext: operation.minContext,
@@ -190,16 +190,16 @@ export class ReadCoordinator {
 
   #hedgeAfterMs(candidates: readonly NodeId[], required: number): number | undefined {
     const { hedgeFactor, hedgeMsMin } = this.#options;
-    // There is nobody left to ask, or at first only this node is asked.
+    // Don't hedge if hedging is disabled or there is no spare replica.
     if (hedgeFactor === 0 || candidates.length <= required) return undefined;
-    // Rare path, safe: answers of more replicas than the level needs can only add knowledge.
+    // This fault injection is safe because extra responses can only add information.
     if (this.#deps.env.rarePath('hedge-at-once')) return 0;
     const usual = this.#deps.lists.usualMs(candidates.slice(0, required));
     return usual === undefined ? undefined : Math.max(hedgeMsMin, usual * hedgeFactor);
   }
 }
 
-/** Reads from a replica that answers before it returns. `undefined`: the record cannot be read or decoded. */
+/** Reads from a replica that responds synchronously. Returns `undefined` if the record can't be read or decoded. */
 function readOnce(
   replica: ReplicaClient,
   recordKey: Uint8Array,
@@ -210,7 +210,7 @@ function readOnce(
     response = given;
   };
   replica.read(recordKey, false, localMs, note, placedBy);
-  // The compiler does not see what the callback assigns.
+  // The compiler doesn't track assignments in callbacks.
   const given = response as ReplicaReadResponse | undefined;
   if (given?.kind !== 'record') return undefined;
   try {

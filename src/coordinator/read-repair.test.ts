@@ -9,7 +9,7 @@ import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import { type CausalContext, contextOf } from '../core/causality/record.ts';
 import { nodeId } from '../core/identity.ts';
 
-/** A removal, or a retry, whose replica has to catch up first. Tells what its replica was told then. */
+/** Runs a removal or retry whose replica must catch up first. Returns the options that the replica then received. */
 async function caughtUp(cluster: CoordinatedCluster, intent: Partial<UpdateIntent> = {}) {
   const told: { hasQuorum: boolean; attempt: unknown }[] = [];
   cluster.coordinate = (_key, _intent, { hasAsked, hasQuorum, attempt }) => {
@@ -36,7 +36,7 @@ async function caughtUp(cluster: CoordinatedCluster, intent: Partial<UpdateInten
   return { ...told[0], tookMs: cluster.env.clock.monotonicMs() - fromMs };
 }
 
-/** Replica `c` hangs, and `b` has what this node lacks. */
+/** Replica `c` hangs, and `b` has data that this node lacks. */
 function withHungReplica(): CoordinatedCluster {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').record = recordOf(5);
@@ -46,7 +46,7 @@ function withHungReplica(): CoordinatedCluster {
   return cluster;
 }
 
-test('a removal does not wait for a replica that hangs, and a retry a quarter of its time', async () => {
+test('a removal does not wait for a hung replica, and a retry waits a quarter of its time', async () => {
   const cluster = withHungReplica();
   const removal = await caughtUp(cluster);
   expect(removal).toMatchObject({ hasQuorum: true });
@@ -57,14 +57,14 @@ test('a removal does not wait for a replica that hangs, and a retry a quarter of
   expect(retry.tookMs).toBeLessThan(1_300);
 });
 
-test('a retry hears of its first attempt from whoever remembers it', async () => {
+test('a retry finds its first attempt on any replica that remembers it', async () => {
   const cluster = withHungReplica();
   const dot = recordOf(5).clock[0];
   if (dot !== undefined) cluster.of('b').finding = { kind: 'found', dot };
   expect(await caughtUp(cluster, { isRetry: true })).toMatchObject({ hasQuorum: true, attempt: dot });
 });
 
-test('the first attempt at a retry is waited for, also where only the slowest replica has stored it', async () => {
+test('a retry waits for its first attempt even if only the slowest replica has it', async () => {
   const cluster = new CoordinatedCluster('abc');
   const last = cluster.of('c');
   last.record = recordOf(5);
@@ -76,7 +76,7 @@ test('the first attempt at a retry is waited for, also where only the slowest re
   expect(cluster.of('a').record).toEqual(recordOf(5));
 });
 
-test('what only the slowest replica has seen is waited for', async () => {
+test('waits for a context that only the slowest replica covers', async () => {
   const cluster = new CoordinatedCluster('abc');
   const last = cluster.of('c');
   last.record = recordOf(5);
@@ -87,7 +87,7 @@ test('what only the slowest replica has seen is waited for', async () => {
   expect(cluster.of('a').record).toEqual(recordOf(5));
 });
 
-test('without a quorum there is nothing to wait for', async () => {
+test('does not wait if no quorum is available', async () => {
   const cluster = new CoordinatedCluster('abc');
   for (const node of 'bc') cluster.down.add(nodeId(node));
   const { hasQuorum, tookMs } = await caughtUp(cluster);

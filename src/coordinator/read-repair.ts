@@ -1,7 +1,4 @@
-/**
- * Read repair: compares the replicas of one key, and sends the merged record to replicas that lack a part of it (Dynamo, section
- * 5).
- */
+/** Read repair compares a key's replicas and sends the merged record to the stale ones (Dynamo, section 5). */
 
 import { covers, type Dot, emptyClock } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
@@ -23,41 +20,39 @@ import { RepairBacklog } from './repair-backlog.ts';
 import type { CoordinatorParts } from './replica-client.ts';
 
 export interface ReadRepairDependencies extends CoordinatorParts {
-  /** Limits repairs that no client waits for. */
+  /** Rate-limits background repairs. */
   readonly repairThrottle: Throttle;
-  /** Called for a key whose record is damaged on this node while no other home holds anything. A repair cannot restore it. */
+  /** Called if the local record is corrupt and no other replica has a record to restore it from. */
   readonly giveUpCorrupt: (recordKey: Uint8Array) => void;
 }
 
 export interface ReadRepairOptions {
-  /** The most background repairs that may wait or run. More are dropped. */
+  /** The limit on pending background repairs. Further repairs are dropped. */
   readonly repairsMax: number;
 }
 
-/** What a repair found out. */
 export interface RepairOutcome {
   /**
-   * Enough intact replicas answered to be sure that nothing else exists. A damaged record of this node is restored from their
-   * answers if there is time.
+   * True if enough intact replicas responded to rule out other versions. A corrupt local record is then restored from their
+   * responses, time permitting.
    */
   readonly restorable: boolean;
-  /** The same, and they hold nothing. So no write has to wait for the damaged record. */
+  /** True if `restorable` is true and those replicas have no record, so writes need not wait for the corrupt one. */
   readonly isLost: boolean;
-  /** This node holds everything that a quorum of replicas held. */
+  /** True if this node has everything that a quorum of replicas had. */
   readonly hasQuorum: boolean;
-  /** An earlier attempt at the retried request, if a replica remembers one. */
+  /** An earlier attempt of the retried request, if a replica remembers one. */
   readonly attempt?: Dot | undefined;
 }
 
-/** A key with its replicas, while it is repaired. */
 interface PlacedRepair extends Omit<ReadRunOptions, 'attempts' | 'restoreFrom'> {
   readonly homes: readonly NodeId[];
-  /** A majority of the owners. */
+  /** A majority of each replica set. */
   readonly quorum: readonly ResponseGroup[];
 }
 
 const repairMs = 5_000;
-/** Part of the time left in which a replica has to say whether it remembers a request. */
+/** The fraction of the remaining time that is allowed for the request ID lookup. */
 const findShare = 0.25;
 const nothingLearned: RepairOutcome = { restorable: false, isLost: false, hasQuorum: false };
 
@@ -68,31 +63,28 @@ export class ReadRepair {
   constructor(dependencies: ReadRepairDependencies, { repairsMax }: ReadRepairOptions) {
     this.#deps = dependencies;
     this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey }) => {
-      // The throttle counts keys only. Their bytes are known only after the repair, and few repairs run at once.
+      // Throttle by keys only. The size is unknown until the repair finishes, and few repairs run concurrently.
       await dependencies.repairThrottle.take(1, 0);
       await this.now(bucket, recordKey, Number.POSITIVE_INFINITY);
     });
   }
 
-  /** Repairs that wait or run in the background. */
+  /** The number of queued or running background repairs. */
   get pending(): number {
     return this.#backlog.pending;
   }
 
-  /** Repairs the key when there is time. */
+  /** Schedules a background repair of the key. */
   later(bucket: Bucket, recordKey: Uint8Array): void {
-    // Rare path, safe: a full backlog also drops repairs. The next read of the key finds any difference that is left.
+    // This fault injection is safe because a full backlog also drops repairs. The next read detects any divergence.
     if (this.#deps.env.rarePath('repair-backlog-full')) return;
     this.#backlog.add({ bucket, recordKey });
   }
 
-  /**
-   * Repairs the key at once, on as many replicas as can be reached before the deadline. Never rejects, because the next read
-   * tries again.
-   */
+  /** Repairs the replicas that are reachable before the deadline. Never rejects, because the next read tries again. */
   async now(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): Promise<RepairOutcome> {
     const { lists, metrics, self, giveUpCorrupt } = this.#deps;
-    // The bucket was deleted meanwhile.
+    // The bucket was deleted while the repair was queued.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
     const { homes: replicas, owners } = lists.place(bucket.name, recordKey);
     const repair = this.#placed(bucket, recordKey, deadlineMs);
@@ -108,23 +100,23 @@ export class ReadRepair {
     const restoreFrom = restoreGroupsOf(owners);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
-    // After a replica was read here it may have acknowledged another write, which the damaged replica had acknowledged too. A
-    // record restored from the old answers would lack that write. So the others are read again once the damage is known.
+    // After a replica was read, it and the corrupt replica may both have acknowledged another write. A record restored from the
+    // earlier responses would lose that write, so read the replicas again once the corruption is known.
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
     const restorable = result.core.canRestore(self, restoreFrom);
     if (result.kind !== 'answer') return { restorable, isLost: false, hasQuorum: false };
     if (result.repairStarted) metrics.readRepairs.add();
-    // The bucket may have been deleted while the others answered.
+    // The bucket may have been deleted during the read.
     if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) giveUpCorrupt(recordKey);
     const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
     return { restorable, isLost: restorable && result.record === undefined, hasQuorum };
   }
 
   /**
-   * Gives this node's record what the write needs. `isBehind`: the record lacks what a quorum holds, and is not damaged. Then all
-   * replicas are asked, but slow ones are not waited for unless only they can have what the writer has seen. Never rejects.
+   * Brings the local record up to date for a write. `isBehind` means that the record is stale rather than corrupt. In that case all
+   * replicas are queried, but slow ones are awaited only if they alone can have what the writer has seen. Never rejects.
    */
   async catchUp(
     { bucket, recordKey, deadlineMs, intent }: WriteOperation,
@@ -132,7 +124,7 @@ export class ReadRepair {
   ): Promise<RepairOutcome> {
     if (!isBehind) return await this.now(bucket, recordKey, deadlineMs);
     const context = contextOfIntent(intent);
-    // Records name only the latest requests.
+    // A record lists only its most recent request IDs, so a retry needs a separate lookup.
     const retried = 'changes' in intent && intent.isRetry ? intent.requestId : undefined;
     const { lists, self } = this.#deps;
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
@@ -141,7 +133,7 @@ export class ReadRepair {
     const isUp = (node: NodeId): boolean => repair.candidates.includes(node);
     let attempt: Dot | undefined;
     if (lackingGroup(groups, isUp) === undefined) {
-      // This comes first, so that the records that are read next contain what it finds.
+      // Look up the attempt first, so that the records that are read next include it.
       attempt = retried && (await this.#attemptAt(retried, repair));
       const attempts = [{ groups, blockingRepair: true }];
       const result = await this.#read(
@@ -150,7 +142,7 @@ export class ReadRepair {
       );
       if (result.kind === 'answer') {
         const clock = result.record?.clock ?? emptyClock;
-        // The only replica with the first attempt may have answered too late.
+        // The only replica that has the first attempt may have responded too late.
         const hasAttempt = attempt === undefined || covers(clock, attempt);
         if (hasAttempt && (context === undefined || clockReaches(clock, withKnownEpochs(context, clock))))
           return { ...nothingLearned, hasQuorum: true, attempt };
@@ -177,7 +169,7 @@ export class ReadRepair {
     };
   }
 
-  /** An attempt at the request that a replica remembers. */
+  /** Returns the dot of an earlier attempt of the request, if any replica remembers one. */
   async #attemptAt(requestId: Uint8Array, repair: PlacedRepair): Promise<Dot | undefined> {
     const { env, clientOf } = this.#deps;
     const timeoutMs = Math.max(1, (repair.deadlineMs - env.clock.monotonicMs()) * findShare);
@@ -185,7 +177,7 @@ export class ReadRepair {
     return found.kind === 'applied' ? found.dot : undefined;
   }
 
-  /** `moreAsked`: how many replicas are asked in addition to those that the attempts need. */
+  /** `moreAsked` is the number of replicas to query beyond those that the attempts require. */
   #read(options: ReadRunOptions, moreAsked = 0): Promise<ReadRunResult> {
     const { env, clientOf } = this.#deps;
     return new Promise((resolve) => {
@@ -201,7 +193,7 @@ export class ReadRepair {
   }
 }
 
-/** Whether this node's record is damaged, and all other homes have answered that they hold nothing. */
+/** Returns whether the local record is corrupt and all other replicas have reported that they have no record. */
 function isLostHere(
   { record, core }: Extract<ReadRunResult, { readonly kind: 'answer' }>,
   self: NodeId,
@@ -211,7 +203,7 @@ function isLostHere(
   return core.failures.some(({ node, reason }) => node === self && reason === 'record-damaged');
 }
 
-/** What the writer has seen. `undefined`: it is enough to see what a quorum holds. */
+/** Returns the writer's context, or `undefined` if catching up with a quorum is sufficient. */
 function contextOfIntent(intent: ClientIntent): CausalContext | undefined {
   if ('changes' in intent) return intent.context;
   return intent.causality.kind === 'context' ? intent.causality.context : undefined;

@@ -1,7 +1,4 @@
-/**
- * One read in progress. It carries the decisions of the read core to the replicas, and their answers back. It decides only how
- * long to wait.
- */
+/** An in-flight read. It performs the I/O for the decisions of `ReadCore`, and decides only how long to wait. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
@@ -25,13 +22,12 @@ import {
 export interface ReadRunDependencies {
   readonly env: Env;
   readonly clientOf: (node: NodeId) => ReplicaClient;
-  /** The reads that may ask one more replica, and when. Absent: none may. */
+  /** The reads that may be hedged, by hedge time. Omit this to disable hedging. */
   readonly hedges?: Deadlines<ReadRun>;
-  /** Called when one more replica is asked because the answers take long. */
   readonly onHedge: () => void;
 }
 
-/** A level to try: first the one that was asked for, then the weaker ones that the caller accepts. */
+/** A level to try. The requested level comes first, followed by the fallback levels. */
 export interface ReadAttempt {
   readonly groups: readonly ResponseGroup[];
   readonly blockingRepair: boolean;
@@ -40,16 +36,16 @@ export interface ReadAttempt {
 export interface ReadRunOptions {
   readonly recordKey: Uint8Array;
   readonly bucket: Bucket;
-  /** The number of the map by which the key was placed. */
+  /** The map version that was used to place the key. */
   readonly placedBy: number;
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
-  /** In order. The first one that the answers satisfy is used. */
+  /** The first attempt that the responses satisfy is used. */
   readonly attempts: readonly ReadAttempt[];
   readonly minContext: CausalContext | undefined;
   readonly deadlineMs: number;
-  /** Asks one more replica if the answers take longer than this. `undefined`: never. */
+  /** The delay before the read is hedged to one more replica, or `undefined` for no hedging. */
   readonly hedgeAfterMs: number | undefined;
 }
 
@@ -57,18 +53,15 @@ export type ReadRunResult =
   | {
       readonly kind: 'answer';
       readonly record: VersionedRecord | undefined;
-      /** Index of the attempt whose level was met. */
+      /** The index of the attempt whose level was met. */
       readonly attempt: number;
       readonly core: ReadCore;
       readonly repairStarted: boolean;
     }
-  /** `wrong-layout`: a replica serves by a newer map, so the key has to be placed again. */
+  /** `wrong-layout` means that a replica has a newer cluster map, so the key must be placed again. */
   | { readonly kind: 'unmet' | 'context-not-reached' | 'wrong-layout'; readonly core: ReadCore };
 
-/**
- * The part of the remaining time that is reserved for weaker levels, if the caller accepts any. Fetching and repairing records
- * take time, too.
- */
+/** The fraction of the remaining time reserved for fallback levels, which also need to fetch and repair records. */
 const fallbackShare = 0.25;
 
 export class ReadRun {
@@ -107,17 +100,14 @@ export class ReadRun {
       hedges?.add(this, env.clock.monotonicMs() + hedgeAfterMs);
   }
 
-  /** Called when the answers take long. */
+  /** Hedges the read because the responses are slow. */
   askOneMore(): void {
     const step = this.#core.hedge();
     if (step.kind === 'ask') this.#deps.onHedge();
     this.#execute(step);
   }
 
-  /**
-   * The local replica answers at once, so answers may arrive while a step is being carried out. Therefore this is a loop and not
-   * a recursion.
-   */
+  /** Uses a loop instead of recursion, because the local replica responds synchronously in the middle of a step. */
   #advance(): void {
     if (this.#advancing) {
       this.#again = true;
@@ -140,12 +130,12 @@ export class ReadRun {
         return;
       case 'ask':
         for (const node of step.records) this.#read(node, false);
-        // Rare path, safe: a digest only saves sending the record.
+        // This fault injection is safe because a digest only saves bandwidth.
         for (const node of step.digests) this.#read(node, !this.#deps.env.rarePath('read-no-digests'));
         return;
       case 'repair':
         this.#repair(step.record, step.nodes);
-        // There may be enough holders already. A repair that the level does not need delays nobody.
+        // Enough replicas may already have the record. A repair that the level doesn't require must not delay the response.
         this.#again = true;
         return;
       case 'answer':
@@ -200,13 +190,13 @@ export class ReadRun {
     this.#advance();
   }
 
-  /** Answers given under two maps must not be counted together, so one such refusal ends the run. */
+  /** Responses under different cluster maps must not be counted together, so `wrong-layout` ends the run. */
   #failed(node: NodeId, reason: ReplicaFailureReason): void {
     this.#core.failed(node, reason);
     if (reason === 'wrong-layout') this.#finish({ kind: 'wrong-layout', core: this.#core });
   }
 
-  /** Rare path, safe: a different digest only makes the run fetch the record, which then decides. */
+  /** This fault injection is safe because a digest mismatch only makes the run fetch the full record. */
   #perhapsAnother(digest: Digest): Digest {
     return this.#deps.env.rarePath('read-digest-differs') ? `${digest} differs` : digest;
   }
@@ -221,15 +211,15 @@ export class ReadRun {
   }
 
   #repair(record: VersionedRecord, nodes: readonly NodeId[]): void {
-    // This process may have stood still for a long time while it held the record. Meanwhile replicas may have forgotten a
-    // deletion that had superseded a part of it (ADR 16).
+    // The process may have paused for a long time while holding the record. Replicas may since have garbage-collected a tombstone
+    // that superseded part of it (ADR 16).
     if (this.#deps.env.clock.monotonicMs() > this.#options.deadlineMs) {
       for (const node of nodes) this.#core.failed(node, 'timed-out');
       return;
     }
     this.#repairStarted = true;
     const bytes = encodeRecord(record, crc32);
-    // A repair must be as durable as the writes of this bucket: on the disk, unless the bucket is buffered.
+    // A repair must be as durable as the bucket's writes, so fsync it unless the bucket is buffered.
     const sync = this.#options.bucket.durability !== 'buffered';
     for (const node of nodes) {
       const options = { origin: this.#core.isCorrupt(node) ? 'restore' : 'read-repair', sync } as const;
@@ -245,7 +235,7 @@ export class ReadRun {
     }
   }
 
-  /** `held`: what the replica holds, if that differs from what it was sent. */
+  /** `held` is the replica's record if it differs from the one that was sent. */
   #repaired(node: NodeId, held: Uint8Array | undefined): void {
     if (held === undefined) {
       this.#core.repaired(node);

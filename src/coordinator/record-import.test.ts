@@ -21,7 +21,7 @@ function importing(
   return cluster.end(cluster.coordinator.import(operation));
 }
 
-test('all homes get what a quorum holds and what is imported, and a home that misses it a hint', async () => {
+test('sends the merged record to all replicas and stores a hint for one that misses it', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').record = recordOf(5);
   cluster.of('c').merging = 'lost';
@@ -33,7 +33,7 @@ test('all homes get what a quorum holds and what is imported, and a home that mi
   expect(cluster.missed).toHaveLength(1);
 });
 
-test('after a failure it says what is known', async () => {
+test('a failed import reports whether it may have been applied', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.down.add(nodeId('b')).add(nodeId('c'));
   expect(await importing(cluster, recordOf(7))).toEqual({
@@ -56,7 +56,7 @@ test('after a failure it says what is known', async () => {
   expect(await importing(cluster, recordOf(8), { bucket: strict })).toMatchObject({ required: 3, alive: 2 });
 });
 
-test('homes that serve by a newer map are sent it once more', async () => {
+test('resends the record to replicas that have a newer map', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').merging = 'wrong-layout';
   const result = importing(cluster, recordOf(7));
@@ -79,7 +79,7 @@ test('homes that serve by a newer map are sent it once more', async () => {
   });
 });
 
-test('a record that is too large, and a bucket that is full', async () => {
+test('rejects an oversized record and an import into a full bucket', async () => {
   const cluster = new CoordinatedCluster('abc');
   const actors = Array.from({ length: 200 }, (_, index) => index + 2);
   expect(await importing(cluster, recordOf(...actors))).toMatchObject({

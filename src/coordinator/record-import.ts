@@ -1,9 +1,8 @@
 /**
- * Merges an exported record into what the replicas of its key hold. This makes no new version, so any node can do it.
+ * Merges an exported record into the key's replicas. This creates no version, so any node can do it.
  *
- * It first reads at QUORUM, because what the key has seen since the export decides (core/export/merge-imported.ts). Then it sends
- * the merged record to all homes, like a write, and leaves hints for those that miss it. After any failure the record can be
- * imported again.
+ * The import first reads at QUORUM, because the result depends on writes since the export (core/export/merge-imported.ts). It then
+ * sends the merged record to all replicas like a write, with hints for those that miss it. Retrying is always safe.
  */
 
 import { dotText } from '../core/causality/clocks.ts';
@@ -33,14 +32,14 @@ export interface ImportOperation {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
   readonly record: VersionedRecord;
-  /** Monotonic milliseconds. */
+  /** In monotonic milliseconds. */
   readonly deadlineMs: number;
   readonly recordBytesMax: number;
-  /** Whether the bucket has room for larger keys. */
+  /** True if the bucket's quota allows keys to grow. */
   readonly mayGrow: boolean;
 }
 
-/** `contained`: the replicas already had all of it. */
+/** `contained` means that the replicas already had the whole record. */
 export type ImportResult = 'merged' | 'contained';
 
 export interface RecordImportDependencies extends CoordinatorParts {
@@ -68,7 +67,7 @@ export async function importRecord(
       const replicating = replicate(dependencies, operation, placed, merged);
       hasSent = true;
       if ((await replicating) === 'stored') return 'merged';
-      // The homes serve by a newer map. Some of them may have stored the record.
+      // The replicas have a newer cluster map. Some of them may have stored the record.
       if (!(await lists.placeableAnew(placed, deadlineMs)))
         throw new OperationError({ kind: 'expired', outcome: 'unknown' });
     }
@@ -77,7 +76,7 @@ export async function importRecord(
   }
 }
 
-/** The same failure, for the time after the record was sent to replicas. */
+/** Changes a failure's outcome to unknown, because the record has already been sent to replicas. */
 function inDoubt(error: OperationError): OperationError {
   const { failure } = error;
   if (failure.kind === 'not-enough-replicas')
@@ -91,7 +90,7 @@ function inDoubt(error: OperationError): OperationError {
   return 'outcome' in failure ? new OperationError({ ...failure, outcome: 'unknown' }) : error;
 }
 
-/** The record that the replicas are to hold. `undefined`: they hold all of it. Throws OperationError. */
+/** Returns the encoded merged record, or `undefined` if the replicas already have all of it. Throws OperationError. */
 function mergeWith(
   held: VersionedRecord | undefined,
   { bucket, record, recordBytesMax, mayGrow }: ImportOperation,
@@ -99,25 +98,24 @@ function mergeWith(
   const decision = mergeImported(held, record, bucket.conflictPolicy);
   if (decision.kind === 'contained') return undefined;
   if (decision.kind === 'differs') {
-    const problem = `says something else of the write ${dotText(decision.dot)} than the key does: it was changed after the export. Put the new value instead`;
+    const problem = `write ${dotText(decision.dot)} differs from the stored write with the same dot, so it was edited after the export; use Put to change the value`;
     throw invalid('versions', problem);
   }
   if (decision.kind === 'forgotten') {
-    const problem = `has the write ${dotText(decision.dot)}, and the key, whose history was shortened, never had it. Import into a new bucket`;
+    const problem = `write ${dotText(decision.dot)} cannot be merged because the key's vector clock was compacted without it; import into a new bucket instead`;
     throw invalid('versions', problem);
   }
   const bytes = encodeRecord(decision.record, crc32);
   const before = held === undefined ? 0 : encodedLength(held);
   const exceeded = exceedsBounds(decision.record, bytes.length, before, recordBytesMax);
   if (exceeded === 'record-too-large') throw tooLarge('record', bytes.length, recordBytesMax);
-  if (exceeded !== undefined)
-    throw invalid('clock', 'has more writers than a context has room for', 'too-large');
+  if (exceeded !== undefined) throw invalid('clock', 'has too many entries to fit in a context', 'too-large');
   if (!mayGrow && growsRecord(held, decision.record))
     throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
   return bytes;
 }
 
-/** Sends the record to all homes. Resolves when as many have stored it as the bucket requires for writes. */
+/** Sends the record to all replicas. Resolves once the bucket's write level is met. */
 function replicate(
   { env, clientOf, lists, hints, repairs }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
@@ -130,7 +128,7 @@ function replicate(
   const lacking = tooFewUp(groups, isUp);
   if (lacking !== undefined) throw lacking;
   const leftMs = deadlineMs - env.clock.monotonicMs();
-  // The answers are too old. Meanwhile replicas may have forgotten a deletion that had superseded a part of the record.
+  // The read is too old. Replicas may since have garbage-collected a tombstone that superseded part of the record.
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
   const sync = bucket.durability !== 'buffered';
@@ -162,7 +160,7 @@ function replicate(
         (response) => responded(replica, response),
         layoutVersion,
       );
-    // If these nodes miss the record, the comparisons for the change of owners bring it.
+    // If a learner misses the record, anti-entropy delivers it during the membership change.
     for (const node of learners)
       clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, layoutVersion);
   });

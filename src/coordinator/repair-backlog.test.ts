@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { bucket } from '../../test/support/clusters/coordinated-cluster.ts';
 import { RepairBacklog } from './repair-backlog.ts';
 
-test('a key is repaired once at a time, and repairs that end at once do not pile up', async () => {
+test('runs one repair per key at a time, and immediate repairs do not accumulate', async () => {
   const started: string[] = [];
   const ends: (() => void)[] = [];
   let atOnce = false;

@@ -1,7 +1,4 @@
-/**
- * Keys whose replicas should be compared and repaired when there is time. The list is bounded, contains each key once, and is
- * worked off a few keys at a time.
- */
+/** A bounded, deduplicated queue of keys to repair in the background, a few at a time. */
 
 import { mapKeyOf } from '../core/bytes.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -29,10 +26,7 @@ export class RepairBacklog {
     return this.#waiting.size + this.#running.size;
   }
 
-  /**
-   * Drops the key if the backlog is full, or if the key is being repaired right now. The next read of the key finds any
-   * difference that is left.
-   */
+  /** Drops the key if the backlog is full or the key is being repaired. The next read detects any remaining divergence. */
   add(key: RepairKey): void {
     const name = mapKeyOf(key.recordKey);
     if (this.#running.has(name) || this.#waiting.size >= this.#waitingMax) return;
@@ -40,7 +34,7 @@ export class RepairBacklog {
     if (this.#running.size < runningMax) void this.#work();
   }
 
-  /** Repairs keys until none is waiting. Each worker holds one entry of `#running`. */
+  /** Repairs keys until the queue is empty. Each worker holds one entry in `#running`. */
   async #work(): Promise<void> {
     for (const [name, key] of this.#waiting) {
       this.#waiting.delete(name);

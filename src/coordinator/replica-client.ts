@@ -1,7 +1,7 @@
 /**
- * The replicas of a key as the coordinator sees them: which nodes they are, the order in which they are asked (Dynamo, section
- * 4.8), and how to ask each of them. This node's own replica has the same type as those of its peers. Calls take a callback
- * instead of returning a promise, because every operation makes three of them.
+ * The coordinator's view of a key's replicas: which nodes they are, the order in which to query them (Dynamo, section 4.8), and one
+ * client interface for local and remote replicas. Calls take callbacks instead of returning promises, because every operation makes
+ * three of them.
  */
 
 import type { Dot } from '../core/causality/clocks.ts';
@@ -27,11 +27,10 @@ import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
 
 export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
 
-/** How a record is merged. */
 export interface MergeOptions {
   readonly origin: MergeOrigin;
   readonly sync: boolean;
-  /** For a hint: the newest mark of the replica's store that was known when the hint was kept. */
+  /** For a hint, the latest watermark of the replica's store that was known when the hint was stored. */
   readonly receiverMark?: number;
 }
 
@@ -45,7 +44,7 @@ export type ReplicaReadResponse =
   | {
       readonly kind: 'record';
       readonly bytes: Uint8Array | undefined;
-      /** The decoded record and the digest of its bytes, if the replica has them at hand. */
+      /** The decoded record and its digest, if they are already available. */
       readonly record?: VersionedRecord;
       readonly digest?: Digest;
     }
@@ -57,9 +56,7 @@ export type MergeResponse =
       readonly kind: 'merged';
       readonly changed: boolean;
       readonly synced: boolean;
-      /**
-       * For a read repair: what the replica holds instead, if it knew that a request in the record it was sent has been replaced.
-       */
+      /** For a read repair, the replica's resulting record if it dropped a request that it knew was superseded. */
       readonly withoutReplaced?: Uint8Array;
     }
   | FailedCall;
@@ -69,15 +66,11 @@ export type FindResponse =
   | { readonly kind: 'unseen' }
   | FailedCall;
 
-/** What became of a hint on the other node. */
 export type KeepResponse = HintOutcome | FailedCall;
 
 export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
-/**
- * `placedBy`: the number of the cluster map by which the caller placed the key. A replica that serves by another map does
- * nothing.
- */
+/** `placedBy` is the map version that the caller used to place the key. A replica on another version does nothing. */
 export interface ReplicaClient {
   readonly node: NodeId;
   read(
@@ -95,7 +88,7 @@ export interface ReplicaClient {
     done: (response: MergeResponse) => void,
     placedBy: number,
   ): void;
-  /** Asks the node to keep the record durably for `target`. The node does not have to be a home of the key. */
+  /** Stores a durable hint for `target` on this node, which need not be a replica of the key. */
   keepHint(
     target: NodeId,
     recordKey: Uint8Array,
@@ -111,7 +104,7 @@ export interface ReplicaClient {
     done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
-  /** Passes the whole operation to this node, which coordinates it: `kindred.v1.Operation` in, `OperationResult` out. */
+  /** Forwards a `kindred.v1.Operation` for this node to coordinate. The response is an encoded `OperationResult`. */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
@@ -120,32 +113,30 @@ export interface ReplicaClient {
   ): void;
 }
 
-/** This node's own replica in its role of making new versions. */
+/** The local replica in its role of creating versions. */
 export interface CoordinatingReplica {
-  /**
-   * Changes whenever the stored record is found damaged. From then on, other replicas may have restored it from what they hold.
-   */
+  /** Returns a number that changes whenever the record is found corrupt, after which other replicas may restore it. */
   corruptionOf(recordKey: Uint8Array): number;
-  /** Resolves when `coordinate` can be called, unless another call is quicker. `undefined`: now. */
+  /** Resolves when `coordinate` can be called, unless another caller gets there first. Returns `undefined` if ready now. */
   prepare(): Promise<void> | undefined;
-  /** Makes a version and queues it for the disk. */
+  /** Creates a version and queues it for the disk. */
   coordinate(
     key: { readonly recordKey: Uint8Array; readonly partition: PartitionId; readonly bucket: Bucket },
     intent: ClientIntent,
     options: {
       readonly sync: boolean;
-      /** Whether the other homes were asked for what they hold. */
+      /** True if the other replicas were queried for their records. */
       readonly hasAsked: boolean;
-      /** Whether this replica has merged what a quorum of the homes holds. */
+      /** True if this replica has merged the records of a quorum. */
       readonly hasQuorum: boolean;
-      /** An earlier attempt at the same request that one of the homes remembers. */
+      /** An earlier attempt of the same request that a replica remembers. */
       readonly attempt?: Dot | undefined;
       readonly forgetCorrupt: boolean;
     },
   ): Queued<CoordinatedWrite>;
 }
 
-/** The record in a replica's answer. Throws MalformedError. */
+/** Decodes the record in a replica's response. Throws MalformedError. */
 export function recordOf({
   bytes,
   record,
@@ -154,30 +145,29 @@ export function recordOf({
   return decodeRecord(bytes, crc32);
 }
 
-/** Bytes of the digest of a record; the digest of nothing has none. */
+/** The length of a record's digest in bytes. The digest of an absent record is empty. */
 export const digestLength = 8;
 
-/** Records are compared by this digest: the xxh64 of their canonical bytes. */
+/** Returns the digest that is used to compare records: the xxh64 of their canonical bytes. */
 export function digestOfBytes(record: Uint8Array | undefined): Digest {
   if (record === undefined) return absentDigest;
   return digestName64(record);
 }
 
-/** Eight digest bytes as a comparable string. */
+/** Converts eight digest bytes to a comparable string. */
 export function digestName(digest: Uint8Array): Digest {
   return Buffer.from(digest.buffer, digest.byteOffset, digest.byteLength).toString('latin1');
 }
 
-/** What the coordinator has to know about the health of other nodes. */
 export interface PeerHealth {
   isUp(node: NodeId): boolean;
-  /** Smoothed round trip in milliseconds; 0 for this node. */
+  /** Returns the smoothed round-trip time, or 0 for the local node. */
   latencyMs(node: NodeId): number;
-  /** 95 % of the answers take less than this, in milliseconds. `undefined`: not known yet. */
+  /** Returns the 95th percentile of the response time, or `undefined` if it is not known yet. */
   usualMs(node: NodeId): number | undefined;
 }
 
-/** The parts of the layout that are needed to place keys. `ClusterLayout` in production. */
+/** The parts of `ClusterLayout` that are needed to place keys. */
 export interface PlacingLayout
   extends Pick<
     ClusterLayout,
@@ -186,7 +176,6 @@ export interface PlacingLayout
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
 
-/** What all parts of the coordinator share. */
 export interface CoordinatorParts {
   readonly self: NodeId;
   readonly env: Env;
@@ -196,7 +185,7 @@ export interface CoordinatorParts {
   readonly siblingAlarm: Pick<SiblingAlarm, 'noticed'>;
 }
 
-/** Raises the alarm if the record has at least as many siblings as its bucket warns about. */
+/** Raises the alarm if the record has reached its bucket's sibling warning threshold. */
 export function checkSiblings(
   { siblingAlarm }: CoordinatorParts,
   bucket: Bucket,
@@ -216,16 +205,16 @@ export interface PreferenceListsDependencies {
   readonly health: PeerHealth;
 }
 
-/** Where a key lives. */
+/** The placement of a key. */
 export interface Placed {
   readonly partition: PartitionId;
-  /** For this and the next three, see `PartitionOwners`. */
+  /** See `PartitionOwners` for this field and the next three. */
   readonly homes: readonly NodeId[];
-  /** The sets of nodes in which a level must be met. */
+  /** The replica sets. The consistency level must be met in each set. */
   readonly owners: readonly (readonly NodeId[])[];
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** The number of the map by which the key was placed. */
+  /** The map version that was used to place the key. */
   readonly layoutVersion: number;
 }
 
@@ -236,10 +225,7 @@ export class PreferenceLists {
     this.#deps = dependencies;
   }
 
-  /**
-   * Looks the bucket up by name, because its number of copies may have changed since the operation arrived. Throws
-   * OperationError.
-   */
+  /** Looks up the bucket by name, because its N may have changed since the operation arrived. Throws OperationError. */
   place(bucket: string, recordKey: Uint8Array): Placed {
     const { hash64, layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(bucket);
@@ -249,17 +235,16 @@ export class PreferenceLists {
     return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion: layout.version };
   }
 
-  /** Whether there is such a bucket now. */
   hasBucket(name: string): boolean {
     return this.#deps.layout.ownerClassOf(name) !== undefined;
   }
 
-  /** Whether this node still serves by the map by which the key was placed. */
+  /** Returns whether this node still serves the map version that was used to place the key. */
   isCurrent({ layoutVersion }: Placed): boolean {
     return layoutVersion === this.#deps.layout.serving;
   }
 
-  /** Resolves with true when the key can be placed by a newer map, or with false when the time is up first. */
+  /** Waits for a newer cluster map. Returns false if the deadline passes first. */
   async placeableAnew({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
     const { env, layout } = this.#deps;
     const arrival = new AbortController();
@@ -268,12 +253,12 @@ export class PreferenceLists {
     return arrival.signal.aborted;
   }
 
-  /** The homes that are up: this node first, then the fastest. */
+  /** Returns the replicas that are up: this node first, then the rest by increasing latency. */
   up(replicas: readonly NodeId[]): readonly NodeId[] {
     const { self, health } = this.#deps;
     const nodes: NodeId[] = [];
     const costs: number[] = [];
-    // Sorted by insertion, because there are few, and every read at a quorum comes through here.
+    // Use insertion sort, because the list is short and every quorum read runs this code.
     for (const node of replicas) {
       if (!health.isUp(node)) continue;
       const cost = node === self ? -1 : health.latencyMs(node);
@@ -289,8 +274,8 @@ export class PreferenceLists {
   }
 
   /**
-   * The nodes that may stand in for unreachable homes: those that follow the homes in the placement and are up, without this one.
-   * They are at most twice as many as the homes, because some may be unable to stand in.
+   * Returns the available nodes that follow the replicas in the preference list, excluding this node. It returns up to twice the
+   * number of replicas, because some nodes may be unable to store a hint.
    */
   fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
@@ -302,19 +287,18 @@ export class PreferenceLists {
     return nodes;
   }
 
-  /** The homes that are not up. */
   down(replicas: readonly NodeId[]): readonly NodeId[] {
     return replicas.filter((node) => !this.#deps.health.isUp(node));
   }
 
-  /** The number of homes that are up. Writes go to all homes and do not need their order, which would cost more. */
+  /** Cheaper than `up`, which sorts. Writes go to all replicas, so they don't need an order. */
   countUp(replicas: readonly NodeId[]): number {
     let up = 0;
     for (const node of replicas) if (this.#deps.health.isUp(node)) up++;
     return up;
   }
 
-  /** How long the slowest of `nodes` usually takes, in milliseconds. `undefined`: no usual time is known yet. */
+  /** Returns the usual latency of the slowest node, or `undefined` if no latency is known yet. */
   usualMs(nodes: readonly NodeId[]): number | undefined {
     let slowest: number | undefined;
     for (const node of nodes) {

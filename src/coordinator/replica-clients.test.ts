@@ -41,7 +41,7 @@ async function mergedBy(records: Partial<LocalRecords>) {
   return { responses, unexpected, timers: env.timersPending };
 }
 
-test('what becomes of a merge at home is said once, and never as an unhandled rejection', async () => {
+test('a local merge reports its result once and never causes an unhandled rejection', async () => {
   const broken = new EngineError('io-error', 'broken');
   const bug = new Error('a bug');
   expect(await mergedBy({})).toEqual({
@@ -62,12 +62,12 @@ test('what becomes of a merge at home is said once, and never as an unhandled re
   ]);
 });
 
-test('a merge at home that hangs in the disk times out like a call to a peer', async () => {
+test('a local merge that hangs on the disk times out like a peer call', async () => {
   const merged = await mergedBy({ merge: () => new Promise(() => undefined) });
   expect(merged).toEqual({ responses: [{ kind: 'failed', reason: 'timed-out' }], unexpected: [], timers: 0 });
 });
 
-test('a hint at home is fenced as one from a peer, and nothing else is', () => {
+test('fences local hints like hints from a peer, and fences nothing else', () => {
   const merged: unknown[] = [];
   const { replica, env } = localOf({
     isHintOutdated: (_key, _record, mark) => mark < 5,
@@ -92,7 +92,7 @@ test('a hint at home is fenced as one from a peer, and nothing else is', () => {
   expect(merged.length).toBe(2);
 });
 
-test('only what the others held after the damage was known may restore it', () => {
+test('only a merge with the restore origin replaces a corrupt record', () => {
   const asked: boolean[] = [];
   const { replica } = localOf({
     merge: (_key, _record, { restoreCorrupt }) => {
@@ -106,7 +106,7 @@ test('only what the others held after the damage was known may restore it', () =
   expect(asked).toEqual([false, false, false, true]);
 });
 
-test('a damaged record at home does not say that it never saw a write', () => {
+test('a corrupt local record does not report a write as unseen', () => {
   const { replica } = localOf({ findWrite: () => ({ kind: 'damaged' }) });
   const responses: FindResponse[] = [];
   replica.find(key, key, 100, (response) => responses.push(response), 1);
@@ -117,7 +117,7 @@ test.each([
   ['is stored', { kind: 'found', dot: { replica: replicaId(5), epoch: 1, counter: 1 } }],
   ['fails', { kind: 'failed', reason: 'storage-failed' }],
   ['takes too long', { kind: 'failed', reason: 'timed-out' }],
-] as const)('a write on its way to the disk is told of when it %s', async (how, expected) => {
+] as const)('a lookup reports a write that is pending on the disk when it %s', async (how, expected) => {
   const dot = { replica: replicaId(5), epoch: 1, counter: 1 };
   const { promise: stored, resolve, reject } = Promise.withResolvers<void>();
   const { env, replica } = localOf({ findWrite: () => ({ kind: 'found', dot, stored }) });
@@ -131,7 +131,7 @@ test.each([
   expect(responses).toEqual([expected]);
 });
 
-/** What a peer's replica answers when its link ends the call so. */
+/** Returns a peer replica's response when its link ends the call with `outcome`. */
 function through(outcome: CallOutcome) {
   const replica = new PeerReplica(nodeId('b'), {
     call: (_body: unknown, _timeoutMs: number, callback: (outcome: CallOutcome) => void) => callback(outcome),
@@ -153,40 +153,44 @@ function through(outcome: CallOutcome) {
 }
 
 for (const [what, outcome, reason] of [
-  ['never left', { kind: 'not-sent', reason: 'queue-full' }, 'not-sent'],
+  ['was never sent', { kind: 'not-sent', reason: 'queue-full' }, 'not-sent'],
   ['was lost', { kind: 'lost', reason: 'reset' }, 'lost'],
-  ['never left, and never could', { kind: 'not-sent', reason: 'too-large' }, 'refused'],
+  ['was too large to send', { kind: 'not-sent', reason: 'too-large' }, 'refused'],
   ['timed out in the queue', { kind: 'timed-out', sent: false }, 'not-sent'],
   ['timed out', { kind: 'timed-out', sent: true }, 'timed-out'],
   [
-    'was refused at the door',
+    'was rejected by admission control',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_OVERLOADED, '') },
     'overloaded',
   ],
-  ['came too late', { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_EXPIRED, '') }, 'overloaded'],
   [
-    'was placed otherwise',
+    'arrived too late',
+    { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_EXPIRED, '') },
+    'overloaded',
+  ],
+  [
+    'used a different cluster map',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, '') },
     'wrong-layout',
   ],
-  ['made no sense', { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_INVALID, '') }, 'refused'],
+  ['was invalid', { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_INVALID, '') }, 'refused'],
   [
-    'met a broken disk',
+    'hit a disk failure',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, '') },
     'storage-failed',
   ],
   [
-    'met damage',
+    'hit a corrupt record',
     { kind: 'reply', reply: replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, '') },
     'record-damaged',
   ],
   [
-    'failed in a way of tomorrow',
+    'failed with an unknown error kind',
     { kind: 'reply', reply: replicaError(99 as ReplicaError_Kind, '') },
     'lost',
   ],
   [
-    'was answered with something else',
+    'got the wrong response type',
     { kind: 'reply', reply: { $case: 'merged', value: { changed: true, synced: true } } },
     'lost',
   ],
@@ -197,7 +201,7 @@ for (const [what, outcome, reason] of [
   });
 }
 
-test('a digest that is too short is not the digest of nothing', () => {
+test('a truncated digest is not treated as an absent record', () => {
   const nothing = new Uint8Array(0);
   const stored = (found: boolean, digest: Uint8Array): CallOutcome => ({
     kind: 'reply',
@@ -208,7 +212,7 @@ test('a digest that is too short is not the digest of nothing', () => {
   expect(through(stored(true, new Uint8Array(8))).digest).toEqual({ kind: 'digest', digest: '\0'.repeat(8) });
 });
 
-test('a write that a peer knows comes with its dot', () => {
+test('returns the dot of a write that a peer has', () => {
   const dot = { replica: replicaId(3), epoch: 1, counter: 2 };
   const found = { kind: 'reply', reply: { $case: 'found', value: { found: true, dot } } } as const;
   expect(through(found).find).toEqual({ kind: 'found', dot });

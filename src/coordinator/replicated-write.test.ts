@@ -12,14 +12,14 @@ import { encodeRecord } from '../core/causality/record-codec.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
 
-/** A coordinating replica whose disk answers when the test says so. */
+/** Sets up a coordinating replica whose disk the test controls. */
 function slowDisk(cluster: CoordinatedCluster): PromiseWithResolvers<void> {
   const disk = Promise.withResolvers<void>();
   cluster.coordinate = () => queued(madeOf(recordOf(9)), disk.promise);
   return disk;
 }
 
-test('the other homes are sent a write while the disk of the coordinating one takes it; it is answered after that', async () => {
+test('replicates in parallel with the local disk write and responds only after it', async () => {
   const cluster = new CoordinatedCluster('abc');
   const disk = slowDisk(cluster);
   let responded = false;
@@ -36,7 +36,7 @@ test('the other homes are sent a write while the disk of the coordinating one ta
   expect(await cluster.end(writing)).toMatchObject({ kind: 'written', report: { acked: 3, synced: 3 } });
 });
 
-test('a write that the own disk does not take in time, or refuses, is unknown: the others have it', async () => {
+test('the outcome is unknown if the local disk times out or fails, because other replicas have the write', async () => {
   const slow = new CoordinatedCluster('abc');
   slowDisk(slow);
   expect(await slow.end(slow.write('quorum'))).toMatchObject({ kind: 'expired', outcome: 'unknown' });
@@ -50,7 +50,7 @@ test('a write that the own disk does not take in time, or refuses, is unknown: t
   });
 });
 
-test('a write answers when its level is met, and goes to all homes', async () => {
+test('a write responds when its level is met but still goes to all replicas', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('c').merging = 'silent';
   const result = await cluster.end(cluster.write('quorum'));
@@ -62,7 +62,7 @@ test('a write answers when its level is met, and goes to all homes', async () =>
   expect([cluster.of('b').calls, cluster.of('c').calls]).toEqual([['merge'], ['merge']]);
 });
 
-test('a write whose replicas are silent fails at the deadline with an open outcome, and leaves no timer', async () => {
+test('a write with unresponsive replicas times out with an unknown outcome and leaks no timer', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').merging = 'silent';
   cluster.of('c').merging = 'lost';
@@ -73,7 +73,7 @@ test('a write whose replicas are silent fails at the deadline with an open outco
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('an acknowledgement without an fsync does not count where the disk was asked for', async () => {
+test('an acknowledgment without an fsync does not count if the durability requires one', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').merge = (_key, _bytes, _options, _timeoutMs, done) =>
     done({ kind: 'merged', changed: true, synced: false });
@@ -82,7 +82,7 @@ test('an acknowledgement without an fsync does not count where the disk was aske
   expect(failure).toMatchObject({ kind: 'replica-failure', outcome: 'unknown', answered: 1 });
 });
 
-test('replicas that answer twice count once', async () => {
+test('duplicate responses from a replica count once', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').stutters = true;
   cluster.of('c').merging = 'lost';
@@ -90,7 +90,7 @@ test('replicas that answer twice count once', async () => {
   expect(failure).toMatchObject({ kind: 'replica-failure', answered: 2 });
 });
 
-test('a local disk that hangs: the outcome is open at the deadline, and a version that was made before reaches the others late', async () => {
+test('a hung local disk gives an unknown outcome, and a replayed version is replicated late', async () => {
   const cluster = new CoordinatedCluster('abc');
   const disk = Promise.withResolvers<void>();
   cluster.coordinate = () => queued({ ...madeOf(recordOf(9)), replayed: true }, disk.promise);
@@ -103,7 +103,7 @@ test('a local disk that hangs: the outcome is open at the deadline, and a versio
   expect(cluster.env.timersPending).toBe(0);
 });
 
-test('a write that could not begin before the deadline never does', async () => {
+test('a write that could not start before its deadline never starts', async () => {
   const cluster = new CoordinatedCluster('abc');
   const turn = Promise.withResolvers<void>();
   let isMade = false;
@@ -120,7 +120,7 @@ test('a write that could not begin before the deadline never does', async () => 
   expect([isMade, cluster.of('b').calls]).toEqual([false, []]);
 });
 
-test('every home that misses a write, or perhaps did, is left a hint; one that refuses it is not', async () => {
+test('stores a hint for every replica that may have missed a write, but not for one that rejected it', async () => {
   for (const reason of ['not-sent', 'lost', 'timed-out', 'overloaded', 'storage-failed'] as const) {
     const cluster = new CoordinatedCluster('abc');
     cluster.of('c').merging = reason;
@@ -137,7 +137,7 @@ test('every home that misses a write, or perhaps did, is left a hint; one that r
   }
 });
 
-test('a hint comes after the answer, and for every home that missed a write which failed', async () => {
+test('stores hints after the response, and also for a failed write', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('c').merging = 'silent';
   expect(await cluster.end(cluster.write('quorum', { durability: 'buffered' }))).toMatchObject({
@@ -153,7 +153,7 @@ test('a hint comes after the answer, and for every home that missed a write whic
   expect(failing.missed.map(({ node }) => node)).toEqual(['b', 'c']);
 });
 
-test('a write that leaves as many siblings as the bucket warns of raises the alarm, one with fewer does not', async () => {
+test('raises the sibling alarm at the warning threshold but not below it', async () => {
   const cluster = new CoordinatedCluster('abc');
   await cluster.end(cluster.write('one'));
   expect(cluster.siblingAlarms).toBe(0);
@@ -161,7 +161,7 @@ test('a write that leaves as many siblings as the bucket warns of raises the ala
   expect(cluster.siblingAlarms).toBe(1);
 });
 
-test('a replica that does not know a retried update asks whether another one remembers it', async () => {
+test('a replica that does not recognize a retried update queries the other replicas', async () => {
   const cluster = new CoordinatedCluster('abc');
   const dot = { replica: replicaId(9), epoch: 1, counter: 1 };
   cluster.of('c').finding = { kind: 'found', dot };
@@ -179,7 +179,7 @@ test('a replica that does not know a retried update asks whether another one rem
   expect(attempts).toEqual([undefined, dot, undefined, undefined]);
 });
 
-test('a write that had to catch up first, and was not made in time, was not applied', async () => {
+test('a write that times out while catching up is not applied', async () => {
   const cluster = new CoordinatedCluster('abc');
   let tries = 0;
   cluster.coordinate = () => {

@@ -1,10 +1,9 @@
 /**
- * A write on a node that is a home of its key. This node's replica makes the version and stores it, and at the same time the
- * other homes get it. The caller is answered when this node has stored the version and enough homes have it (`WriteCore`).
+ * A write on a replica of the key. The local replica creates and stores the version while it is sent to the other replicas. The
+ * write succeeds once this node has stored the version and the consistency level is met (`WriteCore`).
  *
- * Every home gets the write, whatever its level. Each home that misses it gets a hint later.
- *
- * If the cluster map changes meanwhile, the same version is sent again to the homes under the new map, and counting begins again.
+ * The write goes to every replica regardless of its level, and replicas that miss it get a hint. If the cluster map changes during
+ * the write, the same version is resent to the new replicas and the count starts over.
  */
 
 import { versionsBeside } from '../core/causality/record.ts';
@@ -32,93 +31,79 @@ import {
   type Placed,
 } from './replica-client.ts';
 
-/** Where a write goes and what it needs. The coordinator makes a new plan under each cluster map. */
+/** The destinations and requirements of a write. The coordinator makes a new plan for each cluster map. */
 export interface WritePlan {
   readonly placed: Placed;
   readonly groups: readonly ResponseGroup[];
-  /** With sloppy hand-off: the nodes that may stand in for homes, best first. */
+  /** The candidate fallback nodes for sloppy handoff, in order of preference. */
   readonly fallbacks: readonly NodeId[];
-  /** How many nodes could take the write when it arrived. Used in errors. */
+  /** The number of nodes that were available when the write arrived. Used in errors. */
   readonly alive: number;
-  /** Whether this node may keep the write although it does not own the key. */
+  /** True if this node may act as a fallback node for the write. */
   readonly standsIn: boolean;
 }
 
-/** The map changed before the write began. Nothing was done. */
+/** The cluster map changed before the write started, so nothing was written. */
 export interface MisplacedWrite {
   readonly kind: 'misplaced';
   readonly placed: Placed;
 }
 
-/** Hints for homes that miss a write. */
 export interface LeftHints {
-  /**
-   * Keeps in the background what a home missed. `sync`: on stable storage. Otherwise the hint survives only the end of the
-   * process.
-   */
+  /** Stores a hint in the background. Without `sync`, the hint survives a process crash but not a power loss. */
   missed(
     target: NodeId,
     key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
     record: Uint8Array,
     sync: boolean,
   ): void;
-  /** The newest known mark of a node's store. 0: none is known. */
+  /** Returns the latest known watermark of a node's store, or 0 if none is known. */
   markOf(node: NodeId): number;
 }
 
 export interface ReplicatedWriteDependencies extends CoordinatorParts {
-  /** The plan of a write that has begun, under the present map. */
+  /** Replans a write that has already started, using the current cluster map. */
   readonly planAnew: (operation: WriteOperation) => WritePlan;
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
   readonly repairs: Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
-  /** The writes that wait for this node's disk. */
+  /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
-  /** The writes that are not decided. */
+  /** The writes that are still undecided. */
   readonly deadlines: Deadlines<ReplicatedWrite>;
 }
 
-/**
- * What is kept of a version until the write is answered. The record is not kept, because its many objects would burden the
- * garbage collector.
- */
+/** The parts of a version that the response needs. The record's many objects are dropped to reduce GC pressure. */
 interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
   /** See `versionsBeside`. */
   readonly versionsHeld: number;
-  /** For the answer to an update. Other writes have no state. */
+  /** The CRDT state, for the response to an update. */
   readonly state: TypedState | undefined;
 }
 
-/** A version on its way to the other homes. */
 interface SentVersion {
   readonly core: WriteCore;
-  /** How long another node may take. */
+  /** The timeout for calls to other nodes. */
   readonly timeoutMs: number;
 }
 
 type State =
-  /** The replica has not begun: it may have to wait before it can make a version. */
+  /** The local replica is not ready to create the version yet. */
   | 'waiting'
-  /** The replica makes the version, and the disk is storing it. Meanwhile the other homes get it. */
+  /** The version is being stored locally and sent to the other replicas. */
   | 'storing'
-  /** This node has stored the version. The answers of the homes decide. */
+  /** The version is stored locally, and the write is waiting for the other replicas. */
   | 'counting'
   | 'decided'
-  /**
-   * The time was up before this node had stored the version, and the caller was told. If the version exists, it still goes to all
-   * homes.
-   */
+  /** The caller timed out before the version was stored locally. If the version exists, it still goes to all replicas. */
   | 'overdue';
 
-/** How often the write is stored again if its record is found damaged each time. */
+/** The maximum number of times to store the write again if its record keeps turning out corrupt. */
 const storeAgainTries = 4;
-/** The other homes have at least this long to store a record, even if the caller waits less. */
+/** The minimum timeout for the other replicas to store a record, even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
 
-/**
- * After a failure for one of these reasons, a hint brings the home what it missed. A home whose record is damaged, or that
- * refuses the write, takes only repairs.
- */
+/** Failures that a hint can fix. A replica that has a corrupt record or rejected the write accepts only repairs. */
 export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailureReason>([
   'not-sent',
   'lost',
@@ -130,7 +115,7 @@ export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailur
 const notSynced = { origin: 'write', sync: false } as const;
 const ignored = (): void => {};
 
-/** Every put creates one of these, so sets and lists are made only when a home misses the write. */
+/** Every put creates an instance, so sets and lists are allocated only when a replica misses the write. */
 export class ReplicatedWrite {
   readonly #deps: ReplicatedWriteDependencies;
   readonly #operation: WriteOperation;
@@ -138,19 +123,19 @@ export class ReplicatedWrite {
   readonly #response: PromiseWithResolvers<WriteResult | MisplacedWrite> = Promise.withResolvers();
   #plan: WritePlan;
   #state: State = 'waiting';
-  /** The homes that serve by a newer map, while this node waits for that map. */
+  /** The replicas that have a newer cluster map, while this node waits for that map. */
   #ahead: NodeId[] | undefined;
-  /** Set once this node's replica has made the version. */
+  /** Set once the local replica has created the version. */
   #made: MadeVersion | undefined;
-  /** Set once the other homes are sent the version. */
+  /** Set once the version has been sent to the other replicas. */
   #sent: SentVersion | undefined;
-  /** The result of `corruptionOf` when this node had stored the version. */
+  /** The result of `corruptionOf` when the version was stored locally. */
   #corruption = 0;
-  /** Whether a replica reported a corrupt record before this node had stored its own. */
+  /** True if a replica reported a corrupt record before the version was stored locally. */
   #isCorruptEarly = false;
-  /** Homes for which another node keeps the record, or was asked to. */
+  /** The replicas for which a fallback node has stored a hint or has been asked to. */
   #stoodInFor: Set<NodeId> | undefined;
-  /** Homes for which a hint was left. */
+  /** The replicas for which this node has stored a hint. */
   #left: Set<NodeId> | undefined;
 
   constructor(dependencies: ReplicatedWriteDependencies, operation: WriteOperation, plan: WritePlan) {
@@ -171,10 +156,7 @@ export class ReplicatedWrite {
     return this.#response.promise;
   }
 
-  /**
-   * Makes the version as soon as this node's replica can. `repaired`: what the other homes have answered. Absent: they were not
-   * asked.
-   */
+  /** Creates the version once the local replica is ready. `repaired` is set if the other replicas were queried first. */
   #make(repaired?: Pick<RepairOutcome, 'isLost' | 'hasQuorum' | 'attempt'>): void {
     const { replica, lists, storing } = this.#deps;
     const prepared = replica.prepare();
@@ -182,10 +164,9 @@ export class ReplicatedWrite {
       prepared.then(() => this.#make(repaired)).catch((error) => this.#fail(error));
       return;
     }
-    // Nothing is awaited from here until the version is queued. If the time is up, or the key was placed by an older map, nothing
-    // new is begun.
+    // Nothing is awaited from here until the version is queued, so the deadline and map checks below stay valid.
     if (this.#state === 'overdue') return;
-    // After a standstill this may run before the timer of the deadline, and the client may have sent the write to another node.
+    // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#deps.deadlines.delete(this);
       this.timeIsUp();
@@ -226,17 +207,16 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Catches up with the other homes and tries again. What they hold replaces a damaged record. Whatever only this replica held is
-   * lost, and its epochs are never continued. If too few homes answer, the damaged record stays, because they might lack what
-   * this replica acknowledged. The write starts from nothing only if all of them hold nothing, because it has to see what they
-   * hold.
+   * Catches up with the other replicas and tries again. Their records replace a corrupt one: data that only this replica had is
+   * lost, and its epochs are never continued. If too few replicas respond, the corrupt record stays, because they might lack writes
+   * that this replica acknowledged. The write must see their data, so it starts from an empty record only if none has any.
    */
   async #catchUp(isBehind: boolean): Promise<void> {
     this.#state = 'waiting';
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
-  /** Rejects with the refusal for the caller, once the state that it reports is on the disk. */
+  /** Rejects with the client's error once the state that the error reports is on disk. */
   async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
@@ -245,7 +225,7 @@ export class ReplicatedWrite {
     throw new OperationError(failureOfWrite(outcome, this.#operation.bucket));
   }
 
-  /** This node's disk has stored the version, or has failed. */
+  /** Called when the local disk has stored the version or has failed. */
   diskResponded(error: unknown): void {
     try {
       if (error !== undefined) this.#fail(error);
@@ -270,10 +250,7 @@ export class ReplicatedWrite {
     this.#response.reject(new OperationError(failureOfWrite(unstored, this.#operation.bucket)));
   }
 
-  /**
-   * Sends the version to the other homes, even if the caller has given up by now. The version exists, so all its homes must get
-   * it.
-   */
+  /** Sends the version to the other replicas even if the caller has timed out, because every replica must get it. */
   #send({ bytes }: MadeVersion): WriteCore {
     const { self, clientOf, lists } = this.#deps;
     const { recordKey, durability } = this.#operation;
@@ -284,7 +261,7 @@ export class ReplicatedWrite {
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     this.#sent = { core, timeoutMs };
-    // A node that no longer owns the key drops what it has synced.
+    // A former replica discards its synced copy, so the current replicas must fsync theirs.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));
     const merge = { origin: 'write', sync } as const;
     for (const node of replicas) {
@@ -298,7 +275,7 @@ export class ReplicatedWrite {
         layoutVersion,
       );
     }
-    // If these nodes miss the version, the comparisons for the change of owners bring it.
+    // If a learner misses the version, anti-entropy delivers it during the membership change.
     for (const node of learners)
       clientOf(node).merge(recordKey, bytes, notSynced, timeoutMs, ignored, layoutVersion);
     this.#decide(core);
@@ -323,7 +300,7 @@ export class ReplicatedWrite {
     if (canBeHinted) this.#missed(replica);
   }
 
-  /** A home serves by a newer map. Answers given under two maps must not be counted together. */
+  /** Handles a replica that has a newer cluster map. Responses under different maps must not be counted together. */
   #misplaced(core: WriteCore, replica: NodeId): void {
     if (this.#state === 'decided' || this.#state === 'overdue') {
       this.#missed(replica);
@@ -347,25 +324,25 @@ export class ReplicatedWrite {
       .catch(this.#response.reject);
   }
 
-  /** The version exists, so it goes to its homes under the new map, even if the caller has given up. */
+  /** Resends the version to the replicas under the new map, even if the caller has timed out. */
   #sendAnew(): void {
     this.#plan = this.#deps.planAnew(this.#operation);
     const core = this.#send(this.#made as MadeVersion);
-    // This node holds the version, whatever the map says.
+    // This node has the version regardless of the map.
     if (this.#state !== 'counting') return;
     core.acknowledged(this.#deps.self, this.#sync);
     this.#decide(core);
   }
 
   /**
-   * This node has stored the version. Nothing is answered before, even if the other homes are enough, because a client must be
-   * able to read from this node what it wrote through this node.
+   * Called once the version is stored locally. The response always waits for this, even if the other replicas meet the level, so
+   * that a client can read its own writes from the same node.
    */
   #stored(version: MadeVersion): void {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // A replayed version is sent again only now, because the first attempt may not have been stored.
+    // A replayed version is resent only now, because the first attempt may not have been stored earlier.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
@@ -373,7 +350,6 @@ export class ReplicatedWrite {
     this.#decide(core);
   }
 
-  /** The caller waits no longer. */
   timeIsUp(): void {
     if (this.#state === 'counting' && this.#sent !== undefined) {
       this.#sent.core.expire();
@@ -389,7 +365,7 @@ export class ReplicatedWrite {
     if (this.#state === 'decided' || core !== this.#sent?.core) return;
     const step = core.step();
     if (step.kind === 'wait') {
-      // Each answer may arrive at once and decide the write.
+      // A response may arrive synchronously and decide the write.
       for (const fallbackNode of core.fallbackNodes()) this.#sendToFallback(core, fallbackNode);
       return;
     }
@@ -418,8 +394,8 @@ export class ReplicatedWrite {
   }
 
   /**
-   * This node's record was found damaged after it had stored the write, and before the other homes had it. The restored record
-   * may lack the write, which this node still counts as stored. Rejects if this node cannot store the write again.
+   * Handles a local record that was found corrupt after this node stored the write but before the other replicas had it. The
+   * restored record may lack the write, although this node counts as having stored it. Rejects if storing it again fails.
    */
   async #storeAgain(bytes: Uint8Array): Promise<void> {
     const { replica, repairs, clientOf, self, env } = this.#deps;
@@ -437,11 +413,11 @@ export class ReplicatedWrite {
       }
       if (response.reason !== 'record-damaged') break;
       const { restorable } = await repairs.now(bucket, recordKey, deadlineMs);
-      // Too few replicas answer, or they answer too late. More attempts would only keep the client waiting.
+      // Too few replicas responded in time. More attempts would only delay the client.
       if (!restorable || env.clock.monotonicMs() >= deadlineMs) break;
     }
     const problem =
-      'the record of this key was damaged on this node while it was written, and could not be restored in time';
+      "the key's record on this node was found corrupt during the write and could not be restored in time";
     throw new OperationError({ kind: 'storage-failed', outcome: 'unknown', problem });
   }
 
@@ -460,22 +436,19 @@ export class ReplicatedWrite {
         this.#stoodInFor?.delete(target);
       }
       this.#decide(core);
-      // This is done even if the home itself has failed by now. A hint for a home that took the record changes nothing there.
+      // Store a hint whether or not the replica has failed by now. A hint is harmless if the replica has the record.
       if (response.kind !== 'stored') this.#missed(target);
     });
   }
 
-  /**
-   * A home's record is damaged, so the home takes only repairs. A repair reads what the disks hold, so it must begin after this
-   * node has stored the write.
-   */
+  /** Schedules the repair of a corrupt replica. Repairs read from disk, so it must start after the local write is stored. */
   #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
     if (this.#state === 'counting' || this.#state === 'decided') this.#deps.repairs.later(bucket, recordKey);
     else this.#isCorruptEarly = true;
   }
 
-  /** Leaves one hint for a home that has missed the write, or may have, unless another node keeps one or was asked to. */
+  /** Stores one hint for a replica that may have missed the write, unless a fallback node is responsible for it. */
   #missed(replica: NodeId): void {
     if (this.#stoodInFor?.has(replica) === true || this.#left?.has(replica) === true) return;
     this.#left ??= new Set();
@@ -491,6 +464,6 @@ export class ReplicatedWrite {
 }
 
 function writeFailure({ shortfall, failures }: WriteCore, alive: number): OperationError {
-  // The coordinating replica holds the write, whatever the others do.
+  // The coordinating replica has the write even if all other replicas failed.
   return unmetLevel({ outcome: 'unknown', ...shortfall, alive, failures });
 }

@@ -4,7 +4,7 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import { SharedReads } from './shared-reads.ts';
 
-/** Reads that end when the test says so. */
+/** Reads whose completion the test controls. */
 class Reads {
   readonly env = new FakeEnv();
   readonly running: PromiseWithResolvers<ReadResult>[] = [];
@@ -33,7 +33,7 @@ class Reads {
     return read;
   }
 
-  /** Reads whose answers the test does not look at. */
+  /** Starts reads whose results the test ignores. */
   begin(count: number, more: Partial<ReadOperation> = {}): void {
     for (let index = 0; index < count; index++) void this.read(more);
   }
@@ -49,7 +49,7 @@ const found = (agreed: number): ReadResult => ({
   report: { agreed } as ReadResult['report'],
 });
 
-test('reads that come while four of the key are under way get one answer, which was asked for after all of them', async () => {
+test('reads that arrive while four are in flight share one read that starts after all of them', async () => {
   const reads = new Reads();
   const first = Array.from({ length: 4 }, () => reads.read());
   const others = Array.from({ length: 100 }, () => reads.read());
@@ -57,7 +57,7 @@ test('reads that come while four of the key are under way get one answer, which 
   await reads.end(2, found(2));
   expect(await first[2]).toEqual(found(2));
   expect([reads.running.length, reads.counts]).toEqual([5, [100]]);
-  // Those that come now do not get the answer that is on its way.
+  // A read that arrives now must not share the read that is already in flight.
   const late = reads.read();
   await reads.end(4, found(3));
   expect(await Promise.all(others)).toEqual(others.map(() => found(3)));
@@ -66,7 +66,7 @@ test('reads that come while four of the key are under way get one answer, which 
   expect(await late).toEqual(found(1));
 });
 
-test('a key that few want is read by each of them', async () => {
+test('does not share reads of a key that is not hot', async () => {
   const reads = new Reads();
   for (let index = 0; index < 10; index++) {
     const read = reads.read();
@@ -77,7 +77,7 @@ test('a key that few want is read by each of them', async () => {
   expect(reads.counts).toEqual([]);
 });
 
-test('those that wait go on after 20 ms, whatever has become of the others', async () => {
+test('waiting reads start after 20 ms even if earlier reads are stuck', async () => {
   const reads = new Reads();
   reads.begin(6);
   reads.env.advance(19);
@@ -87,7 +87,7 @@ test('those that wait go on after 20 ms, whatever has become of the others', asy
   expect(reads.env.timersPending).toBe(0);
 });
 
-test('who asks for something else, or has much more time, has an answer of its own', () => {
+test('does not share reads with different options or a much later deadline', () => {
   const reads = new Reads();
   reads.begin(5);
   expect(reads.running.length).toBe(4);
@@ -101,7 +101,7 @@ test('who asks for something else, or has much more time, has an answer of its o
   expect(reads.running.length).toBe(10);
 });
 
-test('what fails, fails for all that share it, and the key is forgotten', async () => {
+test('a failed read fails all its readers and leaves no state for the key', async () => {
   const reads = new Reads();
   reads.begin(4);
   const others = [reads.read(), reads.read()];

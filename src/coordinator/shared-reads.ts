@@ -1,7 +1,7 @@
 /**
- * Lets the readers of a hot key share answers. The first few reads go to the replicas. Reads that arrive meanwhile wait until one
- * of the first has ended. Then a single read answers all of them. It begins after the last of them has arrived, so each reader
- * sees every write that was acknowledged before it asked.
+ * Coalesces reads of a hot key. The first few reads go to the replicas. Later ones wait until one of those completes, and then
+ * share a single read. That read starts after all its readers have arrived, so each reader sees every write that was acknowledged
+ * before its request.
  */
 
 import { areSameStrengths } from '../core/coordinator/consistency-level.ts';
@@ -13,11 +13,11 @@ import type { ReadOperation, ReadResult } from './operation.ts';
 export interface SharedReadsDependencies {
   readonly env: Env;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
-  /** One read has answered this many readers. */
+  /** Reports the number of readers that shared a read. */
   readonly shared: (count: number) => void;
 }
 
-/** Reads that wait for the same answer. */
+/** Readers that are waiting to share a read. */
 interface WaitingReads {
   readonly operation: ReadOperation;
   readonly response: PromiseWithResolvers<ReadResult>;
@@ -25,18 +25,17 @@ interface WaitingReads {
   count: number;
 }
 
-/** A key that is being read. */
 interface ReadKey {
   readonly name: string;
   running: number;
   waiting: WaitingReads | undefined;
 }
 
-/** Reads of one key that go to the replicas at the same time. Only hot keys have more. */
+/** The number of concurrent reads of one key before further reads are coalesced. */
 const runningMax = 4;
-/** The longest wait for earlier reads, because they may be waiting for a replica that does not answer. */
+/** The maximum wait for earlier reads, which may be stuck on an unresponsive replica. */
 const waitMsMax = 20;
-/** Readers that share an answer all give up at the first deadline. So their deadlines may differ by no more than this. */
+/** Readers that share a read also share the first reader's deadline, so their deadlines may differ by at most this. */
 const deadlinesApartMsMax = 500;
 
 export class SharedReads {
@@ -56,7 +55,7 @@ export class SharedReads {
       this.#keys.set(name, key);
     }
     const { env } = this.#deps;
-    // Rare path, safe: waiting for one earlier read is as good as waiting for four.
+    // This fault injection is safe because waiting for one earlier read is as correct as waiting for four.
     const isHot = key.running >= runningMax || (key.running > 0 && env.rarePath('reads-share-early'));
     if (!isHot || !canShare(operation)) return this.#begin(key, operation);
     if (key.waiting === undefined) return this.#wait(key, operation);
@@ -94,7 +93,7 @@ export class SharedReads {
   }
 }
 
-/** A reader that needs a certain context, or accepts weaker levels, gets an answer of its own. */
+/** Reads with a minimum context or fallback levels are never shared. */
 function canShare({ minContext, fallback }: ReadOperation): boolean {
   return minContext === undefined && fallback.length === 0;
 }

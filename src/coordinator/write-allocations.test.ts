@@ -5,7 +5,7 @@ afterEach(() => {
   vi.unstubAllGlobals();
 });
 
-/** How many sets and maps a write makes whose other homes answer so. */
+/** Counts the sets and maps that a write allocates when the other replicas behave as given. */
 async function setsMadeBy(merging: 'answer' | 'lost'): Promise<number> {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').merging = merging;
@@ -28,7 +28,7 @@ async function setsMadeBy(merging: 'answer' | 'lost'): Promise<number> {
   return made;
 }
 
-test('a put makes sets and maps only where a home misses it, because there is one for every put', async () => {
+test('a put allocates sets and maps only when a replica misses it', async () => {
   expect(await setsMadeBy('answer')).toBe(0);
   expect(await setsMadeBy('lost')).toBeGreaterThan(0);
 });

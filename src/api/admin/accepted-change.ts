@@ -1,10 +1,8 @@
-/** What clients are told when a change of the cluster map was refused, or when its outcome is unknown. */
-
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Rejection } from '../../reconfiguration/admin/administration.ts';
 import { EngineError } from '../../storage/engine.ts';
 
-/** The answer, unless it is a refusal. If this node's disk fails, the requested change may still happen. */
+/** Awaits a cluster map change and throws if it was rejected. If the local disk fails, the change may still happen. */
 export async function accepted<Response extends { readonly kind: string }>(
   responding: Promise<Response | Rejection>,
 ): Promise<Response> {

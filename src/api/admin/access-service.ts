@@ -1,4 +1,4 @@
-/** AccessService: shows and changes who may do what, and tells callers who they are. */
+/** AccessService: reads and changes the access policy, and reports the caller's identity. */
 
 import {
   type AccessMode,
@@ -33,7 +33,6 @@ export interface AccessDependencies {
   readonly layout: Pick<ClusterLayout, 'map'>;
 }
 
-/** Most changes of one call. */
 const changesMax = 1_000;
 
 export function accessService({ clock, administration, layout }: AccessDependencies): Service {
@@ -65,7 +64,7 @@ export function accessService({ clock, administration, layout }: AccessDependenc
       },
       async changeAccess({ changes, ifMapNumber }, { rights }) {
         if (changes.length === 0)
-          throw invalid('changes', `is empty; give 1 to ${grouped(changesMax)} items`);
+          throw invalid('changes', `must not be empty; provide 1 to ${grouped(changesMax)} changes`);
         if (changes.length > changesMax) throw tooLarge('changes', changes.length, changesMax, 'items');
         const wanted = changes.map((change, index) =>
           changeOf(change, `changes[${index}]`, clock.wallMicros()),
@@ -120,14 +119,14 @@ function tokenMessage({ id, identity, createdAt, expiresAt }: AccessToken): Wire
   };
 }
 
-/** Throws OperationError, which names the field below `path`. */
+/** Throws an OperationError that names the invalid field under `path`. */
 function changeOf({ change }: WireChange, path: string, nowMicros: number): AccessChange {
   switch (change?.$case) {
     case undefined:
-      throw invalid(path, 'is empty: it names no change');
+      throw invalid(path, 'must not be empty; set exactly one kind of change');
     case 'mode': {
       const mode = (Object.keys(modes) as AccessMode[]).find((name) => modes[name] === change.value);
-      if (mode === undefined) throw invalid(`${path}.mode`, 'is required: open, report or enforce');
+      if (mode === undefined) throw invalid(`${path}.mode`, 'must be open, report or enforce');
       return { kind: 'mode', mode };
     }
     case 'role': {
@@ -170,9 +169,9 @@ function quotaOf({ operationsPerSecond: operations, bytesPerSecond: bytes }: Wir
 
 function grantOf({ verbs: granted, bucket, keyPrefix }: WireGrant, path: string): Grant {
   const unknown = granted.some((wire) => verbs.every((verb) => wireVerbs[verb] !== wire));
-  if (unknown) throw invalid(`${path}.verbs`, 'has a verb that this node does not know');
+  if (unknown) throw invalid(`${path}.verbs`, 'contains a verb that this server does not support');
   return {
-    // In a fixed order, so that the same role is always the same text.
+    // Use a fixed order so that equal roles serialize identically.
     verbs: verbs.filter((verb) => granted.includes(wireVerbs[verb])),
     bucket,
     prefix: Buffer.from(keyPrefix).toString('latin1'),

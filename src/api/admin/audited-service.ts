@@ -1,9 +1,9 @@
-/** Records in the audit log every call that changes how the cluster works. */
+/** Records administrative calls in the audit log. */
 
 import type { AuditLog } from '../../access/audit-log.ts';
 import type { Call, Service } from '../../grpc-server/service.ts';
 
-/** The deletes here are those of ranges. Calls for single keys have no permission of their own, and are logged as writes. */
+/** `delete` covers only range deletions here. Single-key calls have no method permission and are logged as writes. */
 const told: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
 
 export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefined): Service {
@@ -35,7 +35,7 @@ export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefi
   return { ...service, handlers: Object.fromEntries(handlers) };
 }
 
-/** The request in a readable form, without the hashes of tokens. */
+/** Returns the request in readable form, without token hashes. */
 function shown(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();
   if (Array.isArray(value)) return value.map(shown);

@@ -1,4 +1,4 @@
-/** New buckets and new settings of buckets, from the names and values of a configuration file. */
+/** Validates bucket settings, which use the same names and values as the configuration file. */
 
 import { parse } from 'yaml';
 import { asWritten } from '../../config/config.ts';
@@ -12,25 +12,24 @@ import { checkBucketName } from '../key-value/named-key.ts';
 
 type Settings = Readonly<Record<string, string>>;
 
-/** Settings of a bucket that can never change. */
+/** Settings that cannot change after a bucket is created. */
 const fixed = ['name', 'conflict_policy'];
 
-/** What a node can handle, in bytes. More copies of a key can make its record larger. */
+/** The node's size limits. A higher replication factor can make a key's record larger. */
 export interface CarriedBytes {
   readonly frameBytesMax: number;
   readonly recordBytesMax: number;
 }
 
-/** A complete bucket. Throws OperationError. */
+/** Returns a bucket with all defaults filled in. Throws OperationError. */
 export function newBucket(map: ClusterMap, name: string, settings: Settings, carried: CarriedBytes): Bucket {
   checkBucketName(name, 'name');
-  if ('name' in settings) throw invalid('settings', 'has a name, which belongs in the field of that name');
+  if ('name' in settings)
+    throw invalid('settings', 'must not contain "name"; use the request\'s name field instead');
   return checkedBucket(map, { name, ...readSettings(settings) }, carried);
 }
 
-/**
- * The new values of the named settings. The others are left out, so that they can't undo a concurrent update. Throws OperationError.
- */
+/** Returns only the given settings, so that the update can't undo a concurrent one. Throws OperationError. */
 export function newSettings(
   map: ClusterMap,
   bucket: Bucket,
@@ -38,11 +37,10 @@ export function newSettings(
   carried: CarriedBytes,
 ): BucketSettings {
   const kept = Object.keys(settings).find((field) => fixed.includes(field));
-  if (kept !== undefined)
-    throw invalid('settings', `has ${kept}, which cannot change: create another bucket`);
+  if (kept !== undefined) throw invalid('settings', `${kept} cannot be changed; create a new bucket instead`);
   const written = asWritten(bucket) as Readonly<Record<string, unknown>>;
   const { replication: copies = map.replication, ...read } = readSettings(settings);
-  // The new settings apply at once, but another N only when the keys have been copied. So the settings have to suit both.
+  // Settings apply immediately, but a new N applies only after the keys are copied. They must be valid for both Ns.
   const changed = checkedBucket(map, { ...written, ...read }, carried);
   const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
   const rest: BucketSettings = Object.fromEntries(
@@ -53,19 +51,19 @@ export function newSettings(
   return { ...rest, replication };
 }
 
-/** Values as a file has them. Empty ones are left out, so that the default takes their place. */
+/** Parses the values as YAML. An empty value selects the default. */
 function readSettings(settings: Settings): Readonly<Record<string, unknown>> {
   const read = Object.entries(settings).map(([field, text]) => {
     try {
       return [field, text === '' ? undefined : parse(text)];
     } catch {
-      throw invalid('settings', `${field} is no value of YAML: ${text}`);
+      throw invalid('settings', `the value of ${field} is not valid YAML: ${text}`);
     }
   });
   return Object.fromEntries(read);
 }
 
-/** Checks a bucket against the rest of the cluster, as a node checks its configuration file. */
+/** Validates a bucket against the cluster, using the same rules as for a configuration file. */
 function checkedBucket(
   map: ClusterMap,
   written: Readonly<Record<string, unknown>>,
@@ -77,7 +75,7 @@ function checkedBucket(
   const copies = Number(written['replication'] ?? map.replication);
   const problem = Number.isInteger(copies) ? copiesProblem(copies, members.length) : undefined;
   if (problem !== undefined) throw new OperationError({ kind: 'change-refused', cause: 'state', problem });
-  // In a file, this has to be the greatest N. Here each bucket names its own.
+  // In a configuration file, `cluster.replication` must be the highest N. Here every bucket sets its own N.
   const greatest = Math.max(map.replication, ...others.map(({ replication }) => replication), copies || 1);
   const flags = [
     { path: 'members', value: asWritten(members.map(({ ringName: _, ...member }) => member)) },

@@ -1,5 +1,3 @@
-/** BucketService: shows the buckets. */
-
 import { onAnything } from '../../core/access/permission.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -16,10 +14,9 @@ import { type Service, service } from '../../grpc-server/service.ts';
 import { checkBucketName, namedBucket } from '../key-value/named-key.ts';
 import { blindWrites, durabilities, handoffs, levelMessage } from '../key-value/request-options.ts';
 
-/** Most buckets in one page of ListBuckets. */
 const pageSizeMax = 1000;
 
-/** `buckets`: all of them, by name. They may change. */
+/** Serves GetBucket and ListBuckets. `buckets` is keyed by name and may change at any time. */
 export function bucketService(buckets: ReadonlyMap<string, Bucket>): Service {
   return service(
     BucketServiceDefinition,
@@ -32,9 +29,9 @@ export function bucketService(buckets: ReadonlyMap<string, Bucket>): Service {
         { rights },
       ): Promise<ListBucketsResponse> {
         if (pageSize > pageSizeMax) {
-          throw invalid('page_size', `is ${grouped(pageSize)}; the limit is ${grouped(pageSizeMax)}`);
+          throw invalid('page_size', `must be at most ${grouped(pageSizeMax)}, got ${grouped(pageSize)}`);
         }
-        // The token is the last name on the page before, so that pages stay right when the configuration changes between them.
+        // The token is the last name on the previous page, so paging stays correct if the buckets change between requests.
         if (pageToken !== '') checkBucketName(pageToken, 'page_token');
         const isShown = (bucket: string): boolean =>
           (pageToken === '' || bucket > pageToken) &&

@@ -1,4 +1,4 @@
-/** ClusterService through a real client port: what plans, refusals and the status look like to a client. */
+/** Tests ClusterService through a real gRPC server. */
 
 import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -31,7 +31,7 @@ beforeEach(async () => {
 
 afterEach(() => close());
 
-test('a plan shows what moves, and passes on all that is wanted', async () => {
+test('PlanChange forwards every requested change and reports the data that will move', async () => {
   const { plan } = await client.planChange({
     add: ['n4'],
     replace: [{ oldId: 'n2', newId: 'n5' }],
@@ -56,7 +56,7 @@ test('a plan shows what moves, and passes on all that is wanted', async () => {
   expect(plan?.notes.join()).toContain('what only n2 had is lost');
 });
 
-test('the status follows a change from the waiting node to the new member', async () => {
+test('the status tracks a joining node from waiting to member', async () => {
   const stateOf = async (id: string) =>
     (await client.getClusterStatus({})).status?.members.find((member) => member.id === id);
   expect(await stateOf('n4')).toMatchObject({ state: 2, peerAddress: '127.0.0.1:7504', ownedFraction: 0 });
@@ -96,7 +96,7 @@ test('the status follows a change from the waiting node to the new member', asyn
   });
 });
 
-test('an aborted change names the joining nodes that are lost', async () => {
+test('AbortChange forwards the list of lost joining nodes', async () => {
   const { plan } = await client.planChange({ add: ['n4'] });
   await client.applyChange({ planId: plan?.id ?? '' });
   expect(await client.abortChange({ lost: ['n4'] })).toEqual({ mapNumber: 3 });
@@ -108,22 +108,25 @@ test.each([
   ['request', 3, 3, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
   ['state', 9, 9, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
   ['unreachable', 14, 10, WriteOutcome.WRITE_OUTCOME_UNKNOWN],
-] as const)('a refusal for the %s has a code of its own', async (cause, planCode, applyCode, outcome) => {
-  const rejection: Rejection = { kind: 'refused', cause, reason: 'n9 is no member: do something else' };
-  administration.refusal = rejection;
-  const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
-  expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
-  const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
-  expect([applied.code, applied.details]).toEqual([applyCode, rejection.reason]);
-  expect(applied.detail?.writeOutcome).toBe(outcome);
-});
+] as const)(
+  'maps the rejection cause %s to its own status code',
+  async (cause, planCode, applyCode, outcome) => {
+    const rejection: Rejection = { kind: 'refused', cause, reason: 'n9 is no member: do something else' };
+    administration.refusal = rejection;
+    const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
+    expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
+    const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
+    expect([applied.code, applied.details]).toEqual([applyCode, rejection.reason]);
+    expect(applied.detail?.writeOutcome).toBe(outcome);
+  },
+);
 
-test('a plan that is not named is a wrong request', async () => {
+test('ApplyChange requires a plan ID', async () => {
   const failure = await failureOf((options: CallOptions) => client.applyChange({}, options));
   expect(failure).toMatchObject({ code: 3, detail: { field: 'plan_id' } });
 });
 
-test('the exported configuration is one that a node reads', async () => {
+test('the exported configuration is a valid configuration file', async () => {
   const { configuration } = await client.exportConfiguration({});
   const file = { name: 'exported.yaml', text: configuration };
   const { config } = parseConfig({ file, flags: [{ path: 'node', value: 'n1', name: '--node' }] });
@@ -132,7 +135,7 @@ test('the exported configuration is one that a node reads', async () => {
   expect([config.members, config.buckets]).toEqual([map.present.members, map.present.buckets]);
 });
 
-test('a bucket is created with the settings of a configuration file, and changed', async () => {
+test('creates and updates a bucket with configuration file settings', async () => {
   const settings = { ttl_ms: '1800000', conflict_policy: 'last-write-wins', read_level: 'one' };
   expect(await client.createBucket({ name: 'sessions', settings })).toEqual({ mapNumber: 2 });
   expect(administration.layout.buckets.get('sessions')).toMatchObject({
@@ -164,7 +167,7 @@ test.each([
   ],
   [{ name: 'Sessions', settings: {} }, 3, /^name: .* 1 to 64 of a-z/],
   [{ name: 'default', settings: {} }, 9, 'there is a bucket default already'],
-])('the new bucket %j is refused', async (request, code, message) => {
+])('rejects the new bucket %j', async (request, code, message) => {
   const failure = await failureOf((options: CallOptions) => client.createBucket(request, options));
   expect([failure.code, failure.details]).toEqual([code, expect.stringMatching(message)]);
 });
@@ -213,16 +216,16 @@ test('concurrent updates of different bucket settings both take effect', async (
   expect(administration.layout.buckets.get('default')).toMatchObject({ ttlMs: 5_000, siblingsMax: 50 });
 });
 
-test('what a bucket keeps for ever is not changed', async () => {
+test('rejects changes to immutable bucket settings', async () => {
   const request = { name: 'default', settings: { conflict_policy: 'last-write-wins' } };
   const failure = await failureOf((options: CallOptions) => client.updateBucket(request, options));
   expect(failure).toMatchObject({
     code: 3,
-    details: expect.stringContaining('conflict_policy, which cannot change'),
+    details: expect.stringContaining('conflict_policy cannot be changed'),
   });
 });
 
-test('another number of copies begins a change, which the status shows, and is limited by what a frame carries', async () => {
+test('a new replication factor starts a change and is limited by the frame size', async () => {
   const update = (settings: Readonly<Record<string, string>>) =>
     client.updateBucket({ name: 'default', settings });
   expect(await update({ replication: '3', siblings_max: '50' })).toEqual({ mapNumber: 2, isCopied: false });
@@ -237,11 +240,11 @@ test('another number of copies begins a change, which the status shows, and is l
     failureOf((options: CallOptions) => client.updateBucket({ name: 'default', settings }, options));
   expect(await wrong({ replication: '5' })).toMatchObject({ code: 9 });
   expect(await wrong({ replication: 'many' })).toMatchObject({ code: 3 });
-  // The level would not hold for the keys as they are to be.
+  // The level would be invalid for the new replication factor.
   expect(await wrong({ replication: '1', read_level: 'two' })).toMatchObject({ code: 3 });
 });
 
-test('a disk that fails while a change is decided leaves its outcome open, and is no defect', async () => {
+test('a disk failure during a change reports an unknown outcome, not an internal error', async () => {
   administration.apply = () => Promise.reject(new EngineError('io-error', 'writing failed'));
   const failed = await failureOf((options: CallOptions) => client.applyChange({ planId: '7f3a00' }, options));
   expect(failed?.detail).toMatchObject({

@@ -1,4 +1,4 @@
-/** ClusterService: plans, applies and aborts changes of the members, recovers the cluster, shows how far a change is, and creates buckets. */
+/** ClusterService: membership changes, cluster recovery and bucket administration. */
 
 import { asWritten } from '../../config/config.ts';
 import { onBucket, onCluster } from '../../core/access/permission.ts';
@@ -36,7 +36,6 @@ import { type CarriedBytes, newBucket, newSettings } from './bucket-changes.ts';
 export interface ClusterDependencies {
   readonly administration: Administration;
   readonly carried: CarriedBytes;
-  /** The layout in use. */
   readonly layout: Pick<
     ClusterLayout,
     'map' | 'buckets' | 'partitions' | 'replication' | 'placementFor' | 'heldPartitions'
@@ -51,7 +50,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
         return { plan: planMessage(await accepted(administration.plan(wishOf(request)))) };
       },
       async applyChange({ planId }) {
-        if (planId === '') throw invalid('plan_id', 'is required: PlanChange gives it');
+        if (planId === '') throw invalid('plan_id', 'is required; call PlanChange to get a plan ID');
         const { map } = await accepted(administration.apply(planId));
         return { mapNumber: map.number };
       },
@@ -160,7 +159,7 @@ async function statusMessage(
 ): Promise<ClusterStatus> {
   const { map, members, waiting, waitsFor, change } = await administration.status();
   const all = [
-    // What a node has moved is interesting only until the change has ended.
+    // Progress is only reported while a change is running.
     ...members.map((status) =>
       memberMessage(map.change === undefined ? { ...status, progress: undefined } : status, layout),
     ),
@@ -200,7 +199,7 @@ function memberMessage(
   };
 }
 
-/** For a node that joins or leaves: the share that it has yet to get or to hand over. */
+/** For a joining or leaving node, returns the fraction that the node will receive or transfer. */
 function ownedFraction(
   { id }: MapMember,
   role: MemberStatus['role'],
@@ -211,7 +210,7 @@ function ownedFraction(
   return heldPartitions(ownerClass, id).length / partitions;
 }
 
-/** A node that owns nothing. */
+/** Describes a node that has no partitions. */
 function nodeMessage(
   { id, host, clientPort, peerPort, zone, weight }: MapMember,
   state: MemberState,
@@ -242,7 +241,7 @@ const changeStates: Readonly<Record<ObservedChange['state'], ClusterChange_State
   aborted: ClusterChange_State.STATE_ABORTED,
 };
 
-/** The buckets whose number of copies changes. */
+/** Returns the buckets whose replication factor is changing. */
 function changedCopies({ present, change }: ClusterMap): readonly BucketCopies[] {
   if (change === undefined) return [];
   const [before, after] = change.step === 'tidy' ? [change.other, present] : [present, change.other];
@@ -256,7 +255,7 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
   const step = map.change === undefined ? WireStep.CHANGE_STEP_UNSPECIFIED : steps[map.change.step];
   const buckets = [...changedCopies(map)];
   if (change === undefined) {
-    // This node has just started, and knows the change from the map alone.
+    // This node has just started, so the cluster map is its only information about the change.
     if (map.change === undefined) return undefined;
     const state = ClusterChange_State.STATE_RUNNING;
     return { state, step, mapNumber: map.number, duration: undefined, buckets };
@@ -265,12 +264,12 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
   return { state: changeStates[state], step, mapNumber, duration: durationOfMs(durationMs), buckets };
 }
 
-/** The cluster as it is now, as a configuration file in JSON. */
+/** Returns the current cluster as a JSON configuration file. */
 function configurationText({ clusterId, replication, partitions, present }: ClusterMap): string {
-  // No bucket of a file may have more copies than that.
+  // In a configuration file, no bucket's replication factor may exceed the cluster's.
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
   const cluster = { id: clusterId, replication: most, partitions };
-  // A file has no ring names: a node that replaced another has that name from the map alone.
+  // Configuration files have no ring names. A replacement node gets its ring name only from the cluster map.
   const members = present.members.map(({ ringName: _, ...member }) => member);
   return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets }));
 }

@@ -1,4 +1,4 @@
-/** DiagnosticService: shows what each replica of a key holds, how far replicas differ, and how this node is doing. Changes nothing. */
+/** DiagnosticService: read-only views of a key's replicas, replica divergence and the health of this node. */
 
 import { status } from '@grpc/grpc-js';
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
@@ -32,7 +32,7 @@ import { versionMessage } from '../key-value/read-response.ts';
 import { drawKeys, measureDivergence, mergeViews, type SampledStore } from './divergence.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
-/** How a node is doing. `gauges` are figures by name, with the unit at the end. `alarms` are sentences about what needs attention. */
+/** A node's health. Gauge names end with their unit. Each alarm is a sentence that describes a problem. */
 export interface NodeSnapshot {
   readonly gauges: Readonly<Record<string, number>>;
   readonly alarms: readonly string[];
@@ -44,14 +44,11 @@ export interface DiagnosticDependencies {
   readonly coordination: Coordination;
   readonly topology: TopologyDependencies;
   readonly snapshot: () => NodeSnapshot;
-  /** What this node holds. Samples are drawn from it. */
   readonly sampledStore: SampledStore;
   readonly hotSpots: HotSpots;
 }
 
-/** Keys that a measurement of divergence draws when the request names no number. */
 const sampleKeysDefault = 1_000;
-/** Most keys that a measurement of divergence may draw. */
 const sampleKeysMax = 10_000;
 
 export function diagnosticService(dependencies: DiagnosticDependencies, limits: KeyLimits): Service {
@@ -60,7 +57,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
     DiagnosticServiceDefinition,
     {
       async inspectKey(request: InspectKeyRequest, call: Call): Promise<InspectKeyResponse> {
-        // Whoever may inspect a key need not be allowed to read its values.
+        // Permission to inspect a key does not imply permission to read its values.
         const target = keyTarget(request.key);
         const rejection = request.includeData ? call.rights?.refusal('read', target) : undefined;
         if (rejection !== undefined) throw new OperationError(rejection);
@@ -88,12 +85,15 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         call: Call,
       ): Promise<MeasureDivergenceResponse> {
         if (sampleKeys > sampleKeysMax) {
-          throw invalid('sample_keys', `is ${grouped(sampleKeys)}; the limit is ${grouped(sampleKeysMax)}`);
+          throw invalid(
+            'sample_keys',
+            `must be at most ${grouped(sampleKeysMax)}, got ${grouped(sampleKeys)}`,
+          );
         }
         const bucket = name === '' ? undefined : namedBucket(name, topology.buckets, 'bucket');
         const count = sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
         const nowMs = env.clock.monotonicMs();
-        // Half of the time is for drawing keys, the other half for asking their replicas.
+        // Spend half of the time sampling keys and the other half querying their replicas.
         const drawUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
         const keys = await drawKeys(sampledStore, env, bucket, count, drawUntilMs);
         const divergence = await measureDivergence(coordination, env, keys, call.deadlineMs);
@@ -107,7 +107,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       async getNodeStatus() {
         const { gauges, alarms } = snapshot();
         const whole: Record<string, number> = {};
-        // The message has whole numbers only.
+        // The proto field holds only unsigned integers.
         for (const [name, value] of Object.entries(gauges)) whole[name] = Math.max(0, Math.round(value));
         return { node: nodeMessage(self, topology, false), gauges: whole, alarms: [...alarms] };
       },
@@ -121,7 +121,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
   );
 }
 
-/** What callers see of values. `metadata`: also the content type, but no data. */
+/** How much of each value the caller sees. `metadata` includes the content type but not the data. */
 type ShownParts = 'all' | 'metadata' | 'nothing';
 
 function viewMessage(
@@ -147,7 +147,7 @@ function viewMessage(
   }
 }
 
-/** All that a record has. A value that merges by itself is left out once it is deleted or has expired. */
+/** Returns all versions of a record. A CRDT value is omitted if it is deleted or expired. */
 function versionsOf(record: VersionedRecord, nowMicros: number, shown: ShownParts): WireVersion[] {
   const omitData = shown !== 'all';
   const versions = record.versions.map((version) => {
@@ -168,7 +168,7 @@ function clockText(clock: VectorClock): string {
   return `{${clock.map(dotText).join(', ')}}`;
 }
 
-/** Explains in a few sentences what the replicas hold. */
+/** Summarizes the state of the replicas in a few sentences. */
 export function explain(
   views: readonly ReplicaView[],
   merged: VersionedRecord | undefined,
@@ -182,17 +182,17 @@ export function explain(
   const sentences = [stateSentence(merged, nowMicros, silent.length === views.length)];
   if (behind.length > 0) {
     sentences.push(
-      `${list(behind)} ${behind.length === 1 ? 'has' : 'have'} not seen all of it; a read at QUORUM repairs that.`,
+      `${list(behind)} ${behind.length === 1 ? 'is' : 'are'} out of date; read the key at QUORUM to trigger a repair.`,
     );
   } else if (merged !== undefined && silent.length + corrupt.length === 0) {
     sentences.push(views.length === 1 ? 'It has one replica.' : `All ${views.length} replicas agree.`);
   }
   if (corrupt.length > 0) {
     sentences.push(
-      `The record on ${list(corrupt)} failed its checksum: it is not served, and is replaced from the others at the next read or write.`,
+      `The record on ${list(corrupt)} failed its checksum and is not served. The next read or write restores it from the other replicas.`,
     );
   }
-  if (silent.length > 0) sentences.push(`${list(silent)} gave no answer.`);
+  if (silent.length > 0) sentences.push(`${list(silent)} did not respond.`);
   return sentences.join(' ');
 }
 
@@ -202,16 +202,16 @@ function isBehind(response: ReplicaView['response'], merged: VersionedRecord): b
 }
 
 function stateSentence(merged: VersionedRecord | undefined, nowMicros: number, allSilent: boolean): string {
-  if (allSilent) return 'No replica answered, so nothing is known about the key.';
-  if (merged === undefined) return 'No replica that answered has ever seen the key.';
+  if (allSilent) return 'No replica responded, so the state of the key is unknown.';
+  if (merged === undefined) return 'None of the replicas that responded has a record of the key.';
   const versions = distinctVersions(merged);
   const live = versions.filter((version) => isLive(version, nowMicros)).length;
   if (hasLiveState(merged, nowMicros)) {
-    if (live === 0) return 'The key holds a value that merges by itself.';
-    return 'Puts and updates of the key raced: read it, delete it, and write what it should hold.';
+    if (live === 0) return 'The key holds a CRDT value.';
+    return 'A put and an update of the key were concurrent. Read the key, delete it, and write the correct value.';
   }
   if (merged.state !== undefined && live === 0) return 'The key is deleted or has expired.';
-  if (versions.length === 0) return 'The key has a history but holds nothing.';
+  if (versions.length === 0) return 'The key has a history but no versions.';
   if (live === 0) {
     const expired = versions.some((version) => version.value !== undefined);
     return expired ? 'The key has expired.' : 'The key is deleted.';
@@ -219,7 +219,7 @@ function stateSentence(merged: VersionedRecord | undefined, nowMicros: number, a
   if (versions.length === 1) return 'The key holds one version.';
   const deletions = versions.length - live;
   const what = deletions === 0 ? '' : `, ${deletions} of them deleted or expired`;
-  return `The key holds ${versions.length} versions that raced${what}: read them, merge, and put the result with the context.`;
+  return `The key holds ${versions.length} concurrent versions${what}. Read them, merge them, and put the result with the context.`;
 }
 
 function list(nodes: readonly string[]): string {
@@ -230,13 +230,12 @@ function list(nodes: readonly string[]): string {
 const hotSpotsDefault = 10;
 const hotSpotsMax = 100;
 
-/** Throws OperationError. */
 function hotSpotsResponse(
   hotSpots: HotSpots,
   { limit }: GetHotSpotsRequest,
   nowMs: number,
 ): GetHotSpotsResponse {
-  if (limit > hotSpotsMax) throw invalid('limit', `is ${grouped(limit)}; the limit is ${hotSpotsMax}`);
+  if (limit > hotSpotsMax) throw invalid('limit', `must be at most ${hotSpotsMax}, got ${grouped(limit)}`);
   const { seconds, perSecond, reads, writes, callers } = hotSpots.report(
     limit === 0 ? hotSpotsDefault : limit,
     nowMs,
@@ -250,7 +249,7 @@ function hotSpotsResponse(
   };
 }
 
-/** The name is that of `nameOf`: a character for each byte. */
+/** `name` comes from `nameOf`, which encodes each byte as one character. */
 function hotKey({ name, perSecond: operationsPerSecond }: HotName): HotKey {
   return { key: splitRecordKey(Buffer.from(name, 'latin1')), operationsPerSecond };
 }

@@ -9,7 +9,7 @@ import { compareViews, drawKeys, measureDivergence, type SampledStore } from './
 const bucket = bucketOf('default', 3);
 const other = bucketOf('other', 2);
 
-/** Partition to record keys: names beginning with `o` are of the other bucket. */
+/** Builds a store from each partition's keys. Keys that start with `o` belong to the other bucket. */
 function storeOf(partitions: readonly (readonly string[])[]): SampledStore & { readonly read: () => number } {
   let read = 0;
   return {
@@ -38,13 +38,13 @@ async function drawn(store: SampledStore, count: number, seed = 1, only = bucket
   return keys.map(({ recordKey }) => Buffer.from(recordKey).toString());
 }
 
-test('a sample has as many keys as asked, each once, and all of a node that holds fewer', async () => {
+test('samples the requested number of distinct keys, or all keys if there are fewer', async () => {
   const partitions = Array.from({ length: 40 }, (_, index) => names(index * 100, 100));
   for (const count of [1, 15, 16, 17, 300]) {
     const store = storeOf(partitions);
     const keys = await drawn(store, count);
     expect(new Set(keys).size).toBe(count);
-    // It does not read all to draw a few.
+    // A small sample must not read the whole store.
     expect(store.read()).toBeLessThanOrEqual(100 * Math.ceil(count / 16));
   }
   expect((await drawn(storeOf([names(0, 50)]), 300)).sort()).toEqual(names(0, 50).sort());
@@ -53,7 +53,7 @@ test('a sample has as many keys as asked, each once, and all of a node that hold
   expect(await drawn(storeOf([]), 300)).toEqual([]);
 });
 
-test('every key is drawn sometimes, and about equally often', async () => {
+test('samples all keys about equally often', async () => {
   const store = storeOf([names(0, 30), names(30, 30)]);
   const counts = new Map<string, number>();
   for (let seed = 1; seed <= 1_000; seed++) {
@@ -66,7 +66,7 @@ test('every key is drawn sometimes, and about equally often', async () => {
   }
 });
 
-test('drawing ends when there is no time left', async () => {
+test('stops sampling at the deadline', async () => {
   const env = new FakeEnv();
   const store = storeOf([names(0, 1_000)]);
   expect(await drawKeys(store, env, bucket, 100, env.clock.monotonicMs())).toEqual([]);
@@ -105,24 +105,24 @@ test.each([
   ['all equal', views(record(1), record(1), record(1)), { differ: false, lackedSinceMicros: undefined }],
   ['all absent', views('absent', 'absent'), { differ: false, lackedSinceMicros: undefined }],
   [
-    'one lacks a version',
+    'one replica is missing a version',
     views(record(1, 2), record(1), record(1, 2)),
     { differ: true, lackedSinceMicros: nowMicros - 2e6 },
   ],
   [
-    'each lacks another',
+    'each replica is missing a different version',
     views(record(1), record(2), record(1, 2)),
     { differ: true, lackedSinceMicros: nowMicros - 2e6 },
   ],
-  ['one holds nothing', views(record(3), 'absent'), { differ: true, lackedSinceMicros: nowMicros - 3e6 }],
-  ['one is damaged', views(record(1), 'damaged'), { differ: true, lackedSinceMicros: nowMicros - 1e6 }],
-  ['all are damaged', views('damaged', 'damaged'), { differ: true, lackedSinceMicros: undefined }],
-  ['one says nothing', views(record(1), 'unreachable', 'absent'), 'unknown'],
+  ['one has no record', views(record(3), 'absent'), { differ: true, lackedSinceMicros: nowMicros - 3e6 }],
+  ['one is corrupt', views(record(1), 'damaged'), { differ: true, lackedSinceMicros: nowMicros - 1e6 }],
+  ['all are corrupt', views('damaged', 'damaged'), { differ: true, lackedSinceMicros: undefined }],
+  ['one is unreachable', views(record(1), 'unreachable', 'absent'), 'unknown'],
 ])('%s', (_name, seen, expected) => {
   expect(compareViews(seen, bucket)).toEqual(expected);
 });
 
-test('a measurement counts, and what there was no time for is unknown', async () => {
+test('counts divergent keys, and counts keys left at the deadline as unknown', async () => {
   const env = new FakeEnv();
   const responses = [
     views(record(1), record(1)),

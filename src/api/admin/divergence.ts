@@ -1,6 +1,6 @@
 /**
- * Measures how far the replicas differ now. The node draws keys at random from its store and compares what all replicas of each
- * key hold. This repairs nothing, so a second measurement shows whether the replicas have come closer.
+ * Measures replica divergence by sampling keys from the local store and comparing all replicas of each key. It repairs nothing, so
+ * a second measurement shows whether the replicas are converging.
  */
 
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
@@ -12,42 +12,39 @@ import { forEachConcurrently } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 
-/** The store from which keys are drawn. */
 export interface SampledStore {
-  /** The partitions of the bucket for which this node is a home. Without a bucket: those of all buckets. */
+  /** Returns the bucket's partitions that this node replicates, or those of all buckets if `bucket` is undefined. */
   partitions(bucket: Bucket | undefined): readonly PartitionId[];
-  /** All records of a partition in the order of their keys. Rejects with EngineError. */
+  /** Iterates over a partition's records in key order. Rejects with EngineError. */
   entries(partition: PartitionId): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
-  /** The record's bucket. `undefined` when a sample must leave the record out: it has no bucket, or replicas may have collected it. */
+  /** Returns `undefined` if the record must be skipped: it has no bucket, or replicas may have garbage-collected it. */
   bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
 }
 
-/** A key that was drawn. */
 export interface SampledKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
 }
 
-/** The result of a measurement. */
 export interface Divergence {
-  /** Keys compared on all their replicas. */
+  /** The number of keys that were compared across all their replicas. */
   readonly sampled: number;
   readonly divergent: number;
-  /** Keys that could not be compared, because a replica did not answer or no time was left. */
+  /** The number of keys that could not be compared because a replica did not respond or time ran out. */
   readonly unknown: number;
-  /** The nodes that did not answer, sorted. Empty although some keys are unknown: no time was left to ask. */
+  /** The nodes that did not respond, sorted. If this is empty and `unknown` is not 0, time ran out. */
   readonly unansweredBy: readonly NodeId[];
-  /** Age of the oldest write that a replica lacks. `undefined`: none lacks any. */
+  /** The age of the oldest write that a replica is missing, or `undefined` if no write is missing. */
   readonly oldestMs: number | undefined;
 }
 
-/** Keys taken from one partition at first, so that the sample covers many partitions. */
+/** The initial number of keys per partition. It is small so that the sample covers many partitions. */
 const keysPerPartition = 16;
-/** Most records read in one partition. */
+/** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
 const inspectedAtOnce = 16;
 
-/** Draws `count` keys, or fewer when the node has fewer or `untilMs` (monotonic) has passed. Rejects with EngineError. */
+/** Samples `count` keys, or fewer if keys or time run out. `untilMs` is monotonic. Rejects with EngineError. */
 export async function drawKeys(
   store: SampledStore,
   env: Env,
@@ -57,11 +54,11 @@ export async function drawKeys(
 ): Promise<readonly SampledKey[]> {
   const { random, clock } = env;
   const drawn: SampledKey[] = [];
-  /** More keys of the partitions that were read. They fill the sample when all partitions together gave too few. */
+  /** Extra keys from the partitions already read. They top up the sample if it ends up too small. */
   const spare: SampledKey[] = [];
   for (const partition of shuffled(store.partitions(bucket), env)) {
     if (drawn.length >= count || clock.monotonicMs() >= untilMs) break;
-    // Reservoir sampling (Vitter 1985): each key seen so far has the same chance to be among the chosen ones.
+    // Reservoir sampling (Vitter 1985): every key seen so far is equally likely to be chosen.
     const chosen: SampledKey[] = [];
     const most = Math.min(count, keysPerPartition);
     let records = 0;
@@ -83,7 +80,7 @@ export async function drawKeys(
   return [...drawn, ...shuffled(spare, env)].slice(0, count);
 }
 
-/** Compares what all replicas of these keys hold. Keys that are left when the time is up count as unknown. */
+/** Compares all replicas of each key. Keys that remain at the deadline count as unknown. */
 export async function measureDivergence(
   coordination: Pick<Coordination, 'inspect'>,
   env: Env,
@@ -111,7 +108,7 @@ export async function measureDivergence(
   return { sampled, divergent, unknown: keys.length - sampled, unansweredBy: [...silent].sort(), oldestMs };
 }
 
-/** Whether the replicas of a key differ, and when the oldest write was made that one of them lacks. */
+/** Returns whether a key's replicas differ, and the time of the oldest write that any replica is missing. */
 export function compareViews(
   views: readonly ReplicaView[],
   bucket: Pick<Bucket, 'conflictPolicy'>,
@@ -127,7 +124,7 @@ export function compareViews(
       if (response.kind === 'found' && covers(response.record.clock, dot)) continue;
       if (lackedSinceMicros === undefined || writtenAt < lackedSinceMicros) lackedSinceMicros = writtenAt;
     }
-    // Of an update, only the time of the latest change is known.
+    // A CRDT records only the time of its latest change.
     const { state, clock = emptyClock } = merged ?? {};
     if (state === undefined || (response.kind === 'found' && descends(response.record.clock, clock)))
       continue;
@@ -137,7 +134,6 @@ export function compareViews(
   return { differ: true, lackedSinceMicros };
 }
 
-/** Merges the records that the replicas have returned. */
 export function mergeViews(
   views: readonly ReplicaView[],
   { conflictPolicy }: Pick<Bucket, 'conflictPolicy'>,
@@ -146,7 +142,7 @@ export function mergeViews(
   return records.length === 0 ? undefined : records.reduce((a, b) => mergeRecords(a, b, conflictPolicy));
 }
 
-/** A text that is equal for equal records. Clock and dots are enough, because a dot names one value. */
+/** Returns the same string for equal records. The clock and dots suffice because a dot identifies one value. */
 function nameOf({ response }: ReplicaView): string {
   if (response.kind !== 'found') return response.kind;
   const { clock, versions } = response.record;

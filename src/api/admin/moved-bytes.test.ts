@@ -10,16 +10,16 @@ import { movedBytes } from './moved-bytes.ts';
 
 const key = { key: Buffer.from('key') };
 const value = { data: Buffer.alloc(100), contentType: 'text/plain', metadata: { name: 'x'.repeat(1_000) } };
-/** The key, and the value with all that belongs to it. */
+/** The size of the key, data, content type and metadata. */
 const all = 3 + 100 + 10 + 1_004;
 
-test('values count with their metadata, in both directions', () => {
+test('counts values and their metadata in requests and responses', () => {
   expect(movedBytes(PutRequest.create({ key, value }), PutResponse.create())).toBe(all);
   const versions = [{ body: { $case: 'value', value } as const }];
   expect(movedBytes({ key: PutRequest.create({ key }).key }, GetResponse.create({ versions }))).toBe(all);
 });
 
-test('changes count', () => {
+test('counts the changes of an update', () => {
   const set = { add: [Buffer.alloc(1_000), Buffer.alloc(500)], remove: [Buffer.alloc(200)] };
   const changes = [
     { change: { $case: 'set', value: set } as const },

@@ -1,29 +1,25 @@
-/** How much an operation has moved, for quotas. */
-
 import type { Change, GetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { Key, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
 import { weightOfValue } from '../key-value/merged-value.ts';
 
 interface AnyRequest {
   readonly key?: Key | undefined;
-  /** The value of a put. */
   readonly value?: Value | undefined;
-  /** The changes of an update. */
   readonly changes?: readonly Change[];
 }
 
 interface AnyResponse {
   readonly versions?: GetResponse['versions'];
-  /** What a write found whose condition was false. */
+  /** The current value, returned by a write whose condition failed. */
   readonly current?: GetResponse | undefined;
   /** The value that an update returned. */
   readonly value?: MergedValue | undefined;
 }
 
-/** The bytes of a change besides names, members and values. */
+/** The size of a change, excluding names, members and values. */
 const changeBytes = 8;
 
-/** The approximate size of the key, the values and the changes in request and answer. */
+/** Estimates the size of the key, values and changes in a request and its response, for quota accounting. */
 export function movedBytes(request: AnyRequest, responded: object): number {
   const response: AnyResponse = responded;
   const { key } = request;

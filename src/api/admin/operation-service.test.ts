@@ -1,4 +1,4 @@
-/** OperationService through a real client port: what a repair was asked for, and why one is refused. */
+/** Tests OperationService through a real gRPC server. */
 
 import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -32,9 +32,9 @@ let server: ClientServer;
 let client: OperationServiceClient;
 let operations: Operations;
 let closeChannel: () => void;
-/** Where the keys are that are deleted. */
+/** The server that holds the keys to delete. */
 let keys: ClientPort;
-/** Comparisons that were begun, and do not end before they are cancelled. */
+/** The number of anti-entropy exchanges started. They run until canceled. */
 let exchanges = 0;
 
 beforeAll(async () => {
@@ -103,7 +103,7 @@ afterAll(async () => {
   await keys.stop();
 });
 
-test('a repair says what it was asked for, and another one is refused with a reason that names the first', async () => {
+test('a repair reports its scope, and a second repair is rejected with the ID of the first', async () => {
   const { operation } = await client.startRepair({ bucket: 'carts', dryRun: true });
   const id = operation?.id ?? '';
   expect(operation).toMatchObject({ kind: 'repair', nodeId: 'n1', dryRun: true, bucket: 'carts' });
@@ -114,7 +114,7 @@ test('a repair says what it was asked for, and another one is refused with a rea
       code: 9,
       detail: { reason: ErrorReason.ERROR_REASON_OPERATION_RUNNING, safeToRetry: true },
     });
-    expect(rejected.details).toContain(`a dry run of the repair of bucket "carts" is running already: ${id}`);
+    expect(rejected.details).toContain(`a dry run of the repair of bucket "carts" is already running: ${id}`);
   }
   await client.cancelOperation({ id });
   await until(
@@ -129,14 +129,14 @@ test('a repair says what it was asked for, and another one is refused with a rea
     [true, 'carts'],
   ]);
   const rejected = await failureOf((options: CallOptions) => client.startRepair({ dryRun: true }, options));
-  expect(rejected.details).toContain('a repair of all buckets is running already');
+  expect(rejected.details).toContain('a repair of all buckets is already running');
 });
 
 interface CallOptions {
   readonly onTrailer: (trailer: Metadata) => void;
 }
 
-test('an operation that the node does not remember is told with a reason', async () => {
+test('an unknown operation ID fails with a specific reason', async () => {
   for (const ask of [
     (options: CallOptions) => client.getOperation({ id: 'repair-99' }, options),
     (options: CallOptions) => client.cancelOperation({ id: 'repair-99' }, options),
@@ -155,7 +155,7 @@ async function deleted(request: Parameters<typeof client.startDelete>[0]): Promi
   return (await client.getOperation({ id })).operation;
 }
 
-test('keys of a range are deleted as they were read, so what is written meanwhile stays', async () => {
+test('a range deletion keeps values that are written after it reads them', async () => {
   const { keyValue, channel } = clientsOf(keys.address);
   const put = (key: string, text: string): Promise<unknown> =>
     keyValue.put({ key: { key: Buffer.from(key) }, value: { data: Buffer.from(text) } });
@@ -179,13 +179,13 @@ test('keys of a range are deleted as they were read, so what is written meanwhil
   const state = async (key: string) => (await keyValue.get({ key: { key: Buffer.from(key) } })).state;
   expect([await state('x/1'), await state('x/3'), await state('y')]).toEqual([3, 3, 1]);
   expect(await state('x/2')).not.toBe(3);
-  // Written after the first deletion began, so a second start of it leaves the key.
+  // The key was written after the first deletion started, so a restarted deletion keeps it.
   const writtenBefore = dry?.startedAt;
   expect((await deleted({ range, writtenBefore }))?.counters).toMatchObject({ keys_seen: 1, keys_left: 1 });
   channel.close();
 });
 
-test('a whole bucket is deleted only by those who say so', async () => {
+test('deleting a whole bucket requires whole_bucket', async () => {
   const rejected = await failureOf((options: CallOptions) => client.startDelete({ range: {} }, options));
   expect(rejected).toMatchObject({ code: 3, detail: { field: 'whole_bucket' } });
   expect(await deleted({ range: {}, wholeBucket: true, dryRun: true })).toMatchObject({ bucket: 'default' });

@@ -1,4 +1,4 @@
-/** OperationService: starts, shows and cancels repairs of what this node holds, and deletions of many keys. */
+/** OperationService: starts, reports and cancels long-running repairs and range deletions. */
 
 import { status } from '@grpc/grpc-js';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
@@ -34,18 +34,18 @@ export interface OperationServiceDependencies {
   readonly operations: Operations;
   readonly repair: RepairDependencies;
   readonly buckets: ReadonlyMap<string, Bucket>;
-  /** Under which number the bucket's keys are compared: see core/layout/owner-class.ts. */
+  /** Returns the owner class that anti-entropy uses for the bucket. See core/layout/owner-class.ts. */
   readonly ownerClassOf: (bucket: string) => number | undefined;
   readonly deletions: DeleteRangeDependencies;
 }
 
-/** Whoever may delete keys with some prefix may delete all of those. */
+/** Permission to delete keys under a prefix includes deleting them as a range. */
 const deletePermission: Permission<StartDeleteRequest> = {
   verb: 'delete',
   on: ({ range }) => rangeTarget(range),
 };
 
-/** How often a watch checks the progress. */
+/** The interval at which a watch polls for progress. */
 const watchMs = 200;
 
 const states: Readonly<Record<OperationState, LongRunning_State>> = {
@@ -125,7 +125,7 @@ function startDelete(
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
   const scope = { dryRun: range.dryRun, bucket: range.bucket.name };
   const started = operations.start('delete', (run) => deleteRange(deletions, range, run), scope);
-  return begun(started, ({ bucket }) => `a deletion of keys of bucket "${bucket}"`);
+  return begun(started, ({ bucket }) => `a range deletion in bucket "${bucket}"`);
 }
 
 /** Throws OperationError if another operation of this kind is running. */
@@ -134,17 +134,17 @@ function begun(started: Started, textOf: (scope: OperationScope) => string): Ope
   const { id, scope } = started.running;
   throw new OperationError({
     kind: 'operation-running',
-    problem: `${textOf(scope)} is running already: ${id}`,
+    problem: `${textOf(scope)} is already running: ${id}`,
   });
 }
 
-/** `a dry run of the repair of bucket "carts"`. */
+/** Returns text such as `a dry run of the repair of bucket "carts"`. */
 function repairText({ dryRun, bucket }: OperationScope): string {
   const what = bucket === undefined ? 'of all buckets' : `of bucket "${bucket}"`;
   return `a ${dryRun ? 'dry run of the repair' : 'repair'} ${what}`;
 }
 
-/** Sends the operation now, after each progress, and when the operation has ended. */
+/** Sends the operation's state immediately, whenever it makes progress, and when it ends. */
 async function watch(
   { env, self, operations }: OperationServiceDependencies,
   first: OperationView,
@@ -154,11 +154,11 @@ async function watch(
   await call.send({ operation: operationMessage(first, self) });
   const { id } = first;
   while (seen?.state === 'running' && !call.cancelled) {
-    // A node that shuts down does not wait for watches. It ends them, and clients can watch again later.
+    // Shutdown ends watches instead of waiting for them. Clients can watch again later.
     if (operations.isStopped) throw new OperationError({ kind: 'draining' });
     await sleep(env.timers, watchMs);
     const now: OperationView | undefined = operations.get(id);
-    // A new object means progress, because views are replaced and never modified.
+    // Views are immutable, so a new object means that there was progress.
     if (now !== undefined && now !== seen) await call.send({ operation: operationMessage(now, self) });
     seen = now;
   }

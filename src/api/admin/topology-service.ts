@@ -1,4 +1,4 @@
-/** TopologyService: shows the nodes of the cluster and where keys live, as this node sees them. */
+/** TopologyService: reports this node's view of the cluster's nodes and key placement. */
 
 import { onAnything, onKey } from '../../core/access/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -28,26 +28,25 @@ import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 
-/** One node, as this node sees it. */
+/** This node's view of a member. */
 export interface NodeView {
   readonly state: 'up' | 'suspect' | 'failed';
-  /** Why the node is in its state, in one sentence. Empty for this node itself. */
+  /** A sentence that explains the state. Empty for the local node. */
   readonly reason: string;
-  /** How suspicious the node's silence is: 0 to 1,000. */
+  /** The failure detector's suspicion level, from 0 to 1,000. */
   readonly phi: number;
-  /** Time since the node's last answer to a heartbeat. `undefined`: it gave none, or this node sends it none. */
+  /** The time since the last heartbeat response, or `undefined` if there was none or this node sends it no heartbeats. */
   readonly lastHeartbeatAgoMs: number | undefined;
-  /** Grows whenever the node refutes a suspicion against itself. */
+  /** Increases whenever the node refutes a suspicion. */
   readonly incarnation: number;
-  /** How far the node's clock is ahead of this node's. `undefined`: not known yet. */
+  /** How far the node's clock is ahead of the local clock, if known. */
   readonly clockAheadMs: number | undefined;
-  /** The release that the node runs. `undefined`: not known yet. */
   readonly softwareVersion: string | undefined;
-  /** Since when the node has been up, in microseconds since 1970. `undefined`: it is not up. */
+  /** When the node came up, in microseconds since the Unix epoch, or `undefined` if it is not up. */
   readonly upSinceMicros: number | undefined;
 }
 
-/** Addresses of one member, `host:port`. */
+/** A member's addresses, as `host:port`. */
 export interface NodeAddresses {
   readonly client: string;
   readonly peer: string;
@@ -57,17 +56,16 @@ export interface TopologyDependencies {
   readonly clusterId: string;
   readonly hash64: Hash64;
   readonly buckets: ReadonlyMap<string, Bucket>;
-  /** The layout in use. */
   readonly layout: () => Layout;
   readonly placementFor: (ownerClass: OwnerClass) => Placement;
   readonly viewOf: (node: NodeId) => NodeView;
-  /** Calls the listener whenever the view of a node may have changed. Returns a function that ends this. */
+  /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
   readonly onViewChange: (listener: () => void) => () => void;
   readonly timers: Timers;
   readonly addressesOf: (node: NodeId) => NodeAddresses;
 }
 
-/** The name of the hash. It may never change, because clients in all languages place keys by it. */
+/** This must never change, because every client library uses this hash to place keys. */
 const hashName = 'xxh64';
 
 const states: Readonly<Record<NodeView['state'], NodeState>> = {
@@ -117,7 +115,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
         };
       },
     },
-    // Clients need all of this to find their keys.
+    // Clients need all of these methods to route their requests.
     {
       getTopology: onAnything(),
       watchTopology: onAnything(),
@@ -128,10 +126,10 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
   );
 }
 
-/** Changes within this time are shown together, because the nodes of a host that dies fail one after another. */
+/** Changes within this interval are batched, because the nodes on a dead host fail in quick succession. */
 const gatherMs = 100;
 
-/** Shows the topology after each change. A slow client gets the latest one and not each in between, so at most one waits for it. */
+/** Sends the topology after each change. A slow client skips intermediate states, so at most one message is queued. */
 async function watchTopology(
   dependencies: TopologyDependencies,
   includeTokens: boolean,
@@ -155,7 +153,7 @@ async function watchTopology(
       }
       changed = false;
       const topology = topologyMessage(dependencies, includeTokens);
-      // Compared without phi and ages, which always change.
+      // Ignore phi and ages, which change constantly.
       const now = topology.nodes.map(({ id, address, peerAddress, state, incarnation, version }) =>
         [id, address, peerAddress, state, incarnation, version].join(' '),
       );
@@ -180,11 +178,10 @@ function topologyMessage(dependencies: TopologyDependencies, includeTokens: bool
   };
 }
 
-/** A member of the layout, with all that this node knows of the member. */
 export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, includeTokens: boolean): Node {
   const layout = dependencies.layout();
   const member = layout.members.find((each) => each.id === id);
-  if (member === undefined) throw new Error(`assertion failed: ${id} is a member of the layout`);
+  if (member === undefined) throw new Error(`assertion failed: ${id} is not a member of the layout`);
   const view = dependencies.viewOf(id);
   const addresses = dependencies.addressesOf(id);
   return {

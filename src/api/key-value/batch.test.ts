@@ -23,7 +23,7 @@ afterEach(async () => {
   await port.stop();
 });
 
-test('a batch get answers every key once, matched by index', async () => {
+test('BatchGet returns one result per key, matched by index', async () => {
   const { keyValue } = clients;
   for (let i = 0; i < 10; i++)
     await keyValue.put({ key: { key: Buffer.from(`k${i}`) }, value: text(`v${i}`) });
@@ -43,7 +43,7 @@ test('a batch get answers every key once, matched by index', async () => {
   expect(seen.get(200)).toBe(-3);
 });
 
-test('a batch write answers every item alone, and its request id covers each', async () => {
+test('BatchWrite returns a result per item and derives a request ID for each', async () => {
   const { keyValue } = clients;
   const requestId = randomBytes(16);
   const batch: Parameters<typeof keyValue.batchWrite>[0] = {
@@ -69,7 +69,7 @@ test('a batch write answers every item alone, and its request id covers each', a
     code: 3,
     detail: { field: 'mutations[2].put.value', writeOutcome: 1 },
   });
-  const message = 'mutations[3].op: is required: put, delete or update';
+  const message = 'mutations[3].op: is required; set one of put, delete or update';
   expect(first.get(3)).toMatchObject({ code: 3, message, detail: { field: 'mutations[3].op' } });
   const again = await run();
   expect(again.get(0)).toMatchObject({ value: { report: { replayed: true } } });
@@ -81,7 +81,7 @@ test('a batch write answers every item alone, and its request id covers each', a
   expect(outcome.outcome).toBe(1);
 });
 
-test('a batch that is sent again says so of every update in it', async () => {
+test('a retried batch marks each of its updates as a retry', async () => {
   const retries: unknown[] = [];
   port.coordination.before = (operation) => {
     if ('intent' in operation && 'isRetry' in operation.intent) retries.push(operation.intent.isRetry);
@@ -99,7 +99,7 @@ test('a batch that is sent again says so of every update in it', async () => {
   expect(retries).toEqual([true, true, true, false]);
 });
 
-test('a batch works on a bounded number of items at once, and stops when the client leaves', async () => {
+test('a batch has bounded concurrency and stops when the client disconnects', async () => {
   let running = 0;
   let most = 0;
   const release: (() => void)[] = [];
@@ -113,14 +113,14 @@ test('a batch works on a bounded number of items at once, and stops when the cli
   const drain = (async () => {
     for await (const _ of clients.keyValue.batchGet({ keys }, { signal: abort.signal }));
   })();
-  // Every answer lets one more begin, because it tells how large they are.
+  // Each response raises the concurrency by one.
   for (const expected of [16, 32, 64, 64]) {
     await expect.poll(() => release.length).toBe(expected);
     if (expected < 64 || most < 64) for (const resume of release.splice(0)) resume();
   }
   abort.abort();
   await expect(drain).rejects.toThrow();
-  // The server hears of it a moment later, on the connection.
+  // The cancellation reaches the server a moment later.
   await expect
     .poll(async () => {
       for (const resume of release.splice(0)) resume();

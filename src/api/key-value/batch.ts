@@ -1,4 +1,4 @@
-/** Batches: independent items, of which a limited number is processed at once. Each is answered as soon as it is done. */
+/** Batches of independent items. Items run with bounded concurrency, and each result is sent as soon as it is ready. */
 
 import type { LimitConfig } from '../../config/config.ts';
 import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
@@ -25,7 +25,10 @@ export async function batchGet(
 ): Promise<void> {
   checkItems(keys.length, limits.batchItemsMax, 'keys');
   if (options !== undefined && options.minContext.length > 0) {
-    throw invalid('options.min_context', 'belongs to one key, and a batch has several');
+    throw invalid(
+      'options.min_context',
+      'cannot be used in a batch because a context belongs to a single key; use Get instead',
+    );
   }
   await runBatch(call, keys.length, async (index) => {
     const op = { $case: 'get', value: { key: keys[index], options } } as const;
@@ -35,7 +38,7 @@ export async function batchGet(
   });
 }
 
-/** `mutations`: the operations that may be in the batch. */
+/** `mutations` lists the operations that a batch may contain. */
 export async function batchWrite(
   request: BatchWriteRequest,
   call: StreamingCall<BatchWriteResponse>,
@@ -52,7 +55,7 @@ export async function batchWrite(
   await runBatch(call, length, async (index) => {
     const op = mutationOf(request, index);
     if (op === undefined) {
-      const { failure } = invalid(`mutations[${index}].op`, `is required: ${oneOf(mutations)}`);
+      const { failure } = invalid(`mutations[${index}].op`, `is required; set one of ${oneOf(mutations)}`);
       const { isRetry } = call;
       const attempt = { kind: 'write', hasRequestId: false, isRetry } as const;
       return { index, status: operations.refuse('BatchWrite', attempt, failure), result: undefined };
@@ -64,21 +67,15 @@ export async function batchWrite(
 }
 
 function checkItems(count: number, max: number, field: string): void {
-  if (count === 0) throw invalid(field, `is empty; give 1 to ${grouped(max)} items`);
+  if (count === 0) throw invalid(field, `must not be empty; provide 1 to ${grouped(max)} items`);
   if (count > max) throw tooLarge(field, count, max, 'items');
 }
 
-/** The most items of one batch that are processed at once. */
 const concurrencyMax = 64;
-/**
- * A batch begins with this many items, and each answer allows one more. Before the first answers nobody knows how large they are.
- */
+/** A batch starts at this concurrency because response sizes are still unknown. Each response raises it by one. */
 const concurrencyFirst = 16;
 
-/**
- * Runs `item` for every index below `count` and sends each answer as soon as it is there. Waits while the client reads slowly, and
- * starts nothing more once the client is gone.
- */
+/** Runs `item` for each index below `count`. Pauses while the client reads slowly, and stops if it disconnects. */
 function runBatch<Response>(
   call: StreamingCall<Response>,
   count: number,
@@ -91,7 +88,7 @@ function runBatch<Response>(
     let blocked = false;
     const advance = (): void => {
       while (next < count && !call.cancelled && !blocked && running < concurrency) {
-        // One item is always processed, however full the node is.
+        // Always keep one item running, however loaded the node is.
         if (running > 0 && !call.hasRoomFor(running)) break;
         running++;
         item(next++).then(finished).catch(reject);
@@ -116,8 +113,8 @@ function runBatch<Response>(
 }
 
 /**
- * The request id of an item in a batch: the batch's id with the item's index (32 bits, most significant byte first) XORed into the
- * last four bytes. This may never change, because clients derive the same id to ask for the outcome of one item.
+ * Derives an item's request ID by XORing its index (32 bits, big-endian) into the last four bytes of the batch's ID. This must
+ * never change, because clients derive the same ID to look up the outcome of an item.
  */
 export function itemRequestId(batchId: Uint8Array, index: number): Uint8Array {
   const id = new Uint8Array(batchId);
@@ -126,7 +123,7 @@ export function itemRequestId(batchId: Uint8Array, index: number): Uint8Array {
   return id;
 }
 
-/** A mutation with the options of its batch where it has none of its own. */
+/** Returns a mutation, using the batch's options if it has none of its own. */
 function mutationOf(batch: BatchWriteRequest, index: number): Mutation['op'] {
   const op = (batch.mutations[index] as Mutation).op;
   if (op === undefined || batch.options === undefined) return op;
@@ -135,7 +132,7 @@ function mutationOf(batch: BatchWriteRequest, index: number): Mutation['op'] {
 }
 
 function itemOptions(own: WriteOptions | undefined, batch: WriteOptions, index: number): WriteOptions {
-  // A client that sends a batch again sends all of its items again.
+  // If the batch is a retry, so is each of its items.
   const options = own === undefined ? batch : { ...own, retry: own.retry ?? batch.retry };
   if (batch.requestId.length === 0 || (own !== undefined && own.requestId.length > 0)) return options;
   return { ...options, requestId: itemRequestId(batch.requestId, index) };

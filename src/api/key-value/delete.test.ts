@@ -20,7 +20,7 @@ afterEach(async () => {
   await port.stop();
 });
 
-test('a deletion that raced a value is a sibling, and shown', async () => {
+test('a delete that is concurrent with a put is returned as a sibling', async () => {
   const { keyValue } = clients;
   const first = await keyValue.put({ key, value: text('first') });
   const causality = { $case: 'context', value: first.context } as const;

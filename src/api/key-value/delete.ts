@@ -1,5 +1,3 @@
-/** Delete: removes what a key holds. */
-
 import { invalid } from '../../core/coordinator/failure.ts';
 import { requireNoCondition } from '../linearizable/linearizable-options.ts';
 import { deleteLinearizable } from '../linearizable/linearizable-writes.ts';
@@ -22,7 +20,10 @@ export const deletion: ClientOperation<'delete'> = {
       keepsLater === true &&
       (request.causality?.$case !== 'context' || request.causality.value.length === 0)
     )
-      throw invalid('keeps_later', 'needs a context: that of an answer about this key');
+      throw invalid(
+        'keeps_later',
+        'requires a context; pass the context from an earlier response for this key',
+      );
     const intent = {
       value: undefined,
       causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),

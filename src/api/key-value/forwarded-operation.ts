@@ -1,6 +1,6 @@
 /**
- * Operations without a call of their own: items of a batch, operations of a pipeline, and operations that another node passes on.
- * Each can fail alone, so failures are results and not rejections.
+ * Runs operations that have no RPC of their own: batch items, pipeline operations and operations forwarded by another node. Each
+ * can fail independently, so failures are returned as results instead of thrown.
  */
 
 import { type Failure, invalid } from '../../core/coordinator/failure.ts';
@@ -31,17 +31,14 @@ export class ForwardedOperations {
     this.#node = node;
   }
 
-  /**
-   * Carries out one operation. Rejects only with NotLeadingError, and only if another node takes this one for the leader of a
-   * key.
-   */
+  /** Rejects only with NotLeadingError, when another node wrongly assumes that this node is the key's leader. */
   async execute({ id, op }: Operation, how: Circumstances): Promise<OperationResult> {
     if (op === undefined) {
-      const { failure } = invalid('op', `is required: ${oneOf(this.#operations)}`);
+      const { failure } = invalid('op', `is required; set one of ${oneOf(this.#operations)}`);
       const status = this.refuse('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
       return { id, status, result: undefined };
     }
-    // The compiler does not see that the operation and the request have the same name.
+    // The compiler can't tell that the operation matches the request type.
     const operation = this.#operations[op.$case] as ClientOperation<ForwardedName>;
     const run = new OperationRun(operation, op.value, how, this.#node);
     try {
@@ -56,19 +53,19 @@ export class ForwardedOperations {
     }
   }
 
-  /** Whether the answer may be as large as what the key holds. */
+  /** Returns true for reads, whose response can be as large as the key's record. */
   isRead(op: Operation['op']): boolean {
     return op !== undefined && this.#operations[op.$case].kind === 'read';
   }
 
-  /** The status of an operation that is refused before it begins. It is counted under the RPC that carried the operation. */
+  /** Returns the status of an operation that is rejected before it starts, and counts it under the enclosing RPC. */
   rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
     const isWrite = op !== undefined && !this.isRead(op);
     const kind = isWrite ? 'write' : 'read';
     return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
   }
 
-  /** Likewise for anything else that is refused before it begins. */
+  /** Like `rejectOperation`, but for any request. */
   refuse(
     method: string,
     attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,
@@ -86,7 +83,7 @@ export class ForwardedOperations {
   }
 }
 
-/** The names of a table in a sentence: `get, put, delete or touch`. */
+/** Lists a table's names, as in `get, put, delete or touch`. */
 export function oneOf(operations: object): string {
   const names = Object.keys(operations);
   return `${names.slice(0, -1).join(', ')} or ${names.at(-1)}`;

@@ -29,7 +29,7 @@ afterEach(async () => {
   await port.stop();
 });
 
-test('a key that never was has a context too', async () => {
+test('returns a context for a key that was never written', async () => {
   const got = await clients.keyValue.get({ key });
   expect(got.state).toBe(3);
   expect(got.context.length).toBeGreaterThan(0);
@@ -37,7 +37,7 @@ test('a key that never was has a context too', async () => {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 });
 
-test('writes that raced come back as siblings, and a put with the context resolves them', async () => {
+test('returns concurrent writes as siblings, and a put with the context resolves them', async () => {
   const { keyValue } = clients;
   const before = await keyValue.get({ key });
   const causality = { $case: 'context', value: before.context } as const;
@@ -62,7 +62,7 @@ test('writes that raced come back as siblings, and a put with the context resolv
   expect(dataOf((await keyValue.get({ key })).versions)).toEqual(['both']);
 });
 
-test('omit_data leaves the rest of the answer as it is', async () => {
+test('omit_data leaves the rest of the response unchanged', async () => {
   await clients.keyValue.put({ key, value: { ...text('data'), contentType: 'text/plain' } });
   const got = await clients.keyValue.get({ key, options: { omitData: true } });
   expect(got.versions[0]?.body).toMatchObject({
@@ -71,7 +71,7 @@ test('omit_data leaves the rest of the answer as it is', async () => {
   });
 });
 
-test('min_context: the answer includes it, or says that it cannot', async () => {
+test('the response covers min_context, or the read fails', async () => {
   const put = await clients.keyValue.put({ key, value: text('x') });
   await clients.keyValue.get({ key, options: { minContext: put.context } });
   port.coordination.records.clear();
@@ -119,21 +119,21 @@ test.each([
   expect(readStateOf(held, now).kind).toBe(state);
 });
 
-test('the latest is the live version written last', () => {
+test('picks the most recently written live version', () => {
   const versions = [version(1, 'live', 50), version(2, 'live', 40), version(3, 'deleted', 60)];
   expect(latestOf(versions, now)?.dot.replica).toBe(1);
   expect(latestOf([version(1, 'live', 5), version(2, 'live', 5)], now)?.dot.replica).toBe(2);
   expect(latestOf([version(3, 'deleted')], now)).toBeUndefined();
 });
 
-test('an expired version shows as deleted, with its dot and its time', () => {
+test('an expired version appears as deleted and keeps its dot and time', () => {
   const shown = versionMessage(version(4, 'expired'), now, false);
   expect(shown.body).toEqual({ $case: 'deleted', value: {} });
   expect(shown.dot).toEqual({ replica: 4, epoch: 1, counter: 1 });
   expect(shown.expireTime).toEqual(timestampOf(now));
 });
 
-test('every answer has a context, and it covers what is not shown', () => {
+test('every response has a context, which also covers hidden versions', () => {
   const tokens = contextTokens('c');
   const view = { recordKey, nowMicros: now, onConflict: 'pick-latest', omitData: false } as const;
   const held = record(version(1, 'live'), version(2, 'live'), version(3, 'deleted'));

@@ -1,5 +1,3 @@
-/** Get: reads a key. */
-
 import type { ReadReport, ReadResult } from '../../coordinator/operation.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
@@ -35,7 +33,7 @@ let lastResult: ReadResult | undefined;
 let lastView: ReadView | undefined;
 let lastResponse: GetResponse | undefined;
 
-/** Remembers the last answer: reads of a hot key share one result, and are answered one after the other. */
+/** Caches the last response, because concurrent reads of a hot key share one result and complete consecutively. */
 function responseOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
   const isKnown =
     result === lastResult && view.onConflict === lastView?.onConflict && view.omitData === lastView.omitData;

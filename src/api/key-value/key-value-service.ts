@@ -1,5 +1,3 @@
-/** KeyValueService: the table of all operations on keys, and the ways in which requests arrive. */
-
 import type { LimitConfig } from '../../config/config.ts';
 import { KeyValueServiceDefinition, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { Admission } from '../../grpc-server/admission.ts';
@@ -28,38 +26,38 @@ import { touch } from './touch.ts';
 import { update } from './update.ts';
 import { getWriteOutcome } from './write-outcome.ts';
 
-// A new operation gets a file of its own, and one line in the innermost of these tables that its proto files allow.
+// To add an operation, create a file for it and list it in the innermost table that its proto definition allows.
 
-/** What a batch may write: the fields of `Mutation`. */
+/** The operations allowed in a batch: the fields of `Mutation`. */
 const mutations: OperationTable<MutationName> = { put, delete: deletion, update };
-/** What a pipeline may carry, and what one node passes on to another: the fields of `Operation`. */
+/** The operations that can be pipelined or forwarded to another node: the fields of `Operation`. */
 const carried: OperationTable<ForwardedName> = { get, ...mutations, touch };
-/** All operations. Each of them has a call of its own. */
+/** All operations. Each has its own RPC. */
 const operations: OperationTable<OperationName> = { ...carried, getWriteOutcome };
 
 export interface KeyValueOptions extends DeadlineOptions {
   readonly limits: OperationDependencies['limits'] & Pick<LimitConfig, 'batchItemsMax' | 'batchBytesMax'>;
-  /** Operations of one pipeline in flight. */
+  /** The maximum number of in-flight operations per pipeline. */
   readonly pipelineOperationsMax: number;
 }
 
 export interface KeyValueDependencies extends Omit<OperationDependencies, 'limits'> {
-  /** The admission of the server to which the service is added. */
+  /** The admission control of the server that hosts this service. */
   readonly admission: Admission;
   readonly scans: ScanDependencies;
 }
 
-/** The service for clients, and the entry for operations that another node passes on. */
+/** The client-facing service, and the entry point for operations forwarded by other nodes. */
 export interface KeyValueService {
   readonly service: Service;
-  /** Operations that other services of this node need. */
+  /** Lets other services on this node run operations. */
   readonly operations: Pick<ForwardedOperations, 'execute'>;
-  /** What operations need from the node, for services that carry out operations of their own. */
+  /** The dependencies of operations, for services that implement their own. */
   readonly node: ScanningNode;
   /**
-   * Carries out an operation that another node passed on: `kindred.v1.Operation` in, `kindred.v1.OperationResult` out. Failures are
-   * in the result. Rejects only when the bytes are no operation. `placedBy`: the number of the map by which that node placed the key.
-   * `leads`: this node is to lead the key, which is linearizable. Then it also rejects with NotLeadingError.
+   * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any failure. `placedBy` is
+   * the sender's map version. `leads` is set if this node should lead the linearizable key. Rejects only if the bytes can't be
+   * decoded or, when `leads` is set, with NotLeadingError.
    */
   readonly executeOperation: (
     operation: Uint8Array,
@@ -98,7 +96,7 @@ export function keyValueService(
       },
       { ...eachOperation, scan: scanPermission },
       {
-        // A scan may take hours, so it does not count as a request all that time.
+        // A scan can take hours, so it doesn't count as an in-flight request.
         watches: ['Scan'],
         writes: [
           ...writes.map(({ name }) => KeyValueServiceDefinition.methods[name].name),
@@ -110,7 +108,7 @@ export function keyValueService(
     async executeOperation(bytes, timeoutMs, placedBy, leads) {
       const result = await forwardedOperations.execute(Operation.decode(bytes), {
         caller: { kind: 'node', placedBy, leads },
-        // The other node waits for `timeoutMs`, and the result must arrive before that.
+        // Leave time for the result to reach the sender before its timeout.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
         isRetry: false,
         fieldPrefix: '',
@@ -120,7 +118,7 @@ export function keyValueService(
   };
 }
 
-/** `OperationRun` checks what the file of the operation says. */
+/** `OperationRun` checks the permission that each operation declares. */
 const eachOperation = Object.fromEntries(
   Object.keys(KeyValueServiceDefinition.methods).map((name) => [name, 'each-operation']),
 ) as Readonly<Record<keyof KeyValueServiceDefinition['methods'], 'each-operation'>>;
@@ -128,7 +126,7 @@ const eachOperation = Object.fromEntries(
 type UnaryHandlers = Pick<Handlers<KeyValueServiceDefinition>, OperationName>;
 
 function unaryHandlers(node: OperationDependencies): UnaryHandlers {
-  // The compiler does not see that each operation gets only its own requests.
+  // The compiler can't tell that each operation receives only its own request type.
   const all = Object.values(operations) as readonly ClientOperation<OperationName>[];
   const handlers = all.map((operation) => [
     operation.name,

@@ -1,4 +1,4 @@
-/** Values that merge by themselves, in the form that clients see. */
+/** Converts CRDT state to the form that clients see. */
 
 import { type FieldValue, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import { isLiveState, type TypedState } from '../../core/crdt/typed-state.ts';
@@ -7,14 +7,14 @@ import { MergedValue, Value, type Version } from '../../gen/kindred/v1/types.ts'
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 
-/** The value of a key that has this state and has not expired. */
+/** Returns the value of an unexpired state. */
 export function mergedValueOf(state: TypedState): MergedValue {
   const root = emptyValue();
   for (const field of valuesOf(state.fields)) setField(fieldAt(root, field.path), field);
   return root;
 }
 
-/** The same as one of the versions of a key. */
+/** Wraps the value as a `Version` message. */
 export function mergedVersion(state: TypedState, omitData: boolean): Version {
   const { changedAt, expiry } = state;
   return {
@@ -26,19 +26,19 @@ export function mergedVersion(state: TypedState, omitData: boolean): Version {
   };
 }
 
-/** Larger values are left out of the answer to an update. */
+/** Larger values are omitted from an update's response. */
 const responseBytesMax = 64 * 1024;
 
-/** `undefined`: the value is too large. If an update has removed all of it, the value is empty. */
+/** Returns `undefined` if the value is too large, and an empty value if an update removed everything. */
 export function responseValue(state: TypedState | undefined, nowMicros: number): UpdateResponse['value'] {
   if (state === undefined || !isLiveState(state, nowMicros)) return MergedValue.fromPartial({});
   const value = mergedValueOf(state);
-  // Nearly always the estimate is enough, and nothing has to be encoded.
+  // The estimate almost always suffices, which avoids encoding the value.
   const isSmall = weightOfValue(value) < responseBytesMax / 4;
   return isSmall || encodeMessage(MergedValue, value).length <= responseBytesMax ? value : undefined;
 }
 
-/** About how many bytes a value has on the wire. */
+/** Estimates the encoded size of a value in bytes. */
 export function weightOfValue({ fields, assign, set, onceSet }: MergedValue): number {
   let bytes = numbersBytes + (assign?.data.length ?? 0);
   for (const name in assign?.metadata) bytes += name.length + (assign.metadata[name] as string).length;
@@ -49,13 +49,13 @@ export function weightOfValue({ fields, assign, set, onceSet }: MergedValue): nu
   return bytes;
 }
 
-/** The bytes for the numbers of a value and the lengths of its parts. */
+/** An allowance for a value's numeric fields and length prefixes. */
 const numbersBytes = 32;
 const text = new TextDecoder();
 
 function emptyValue(): MergedValue {
   return {
-    // Without a prototype any name can be a field, even `__proto__`.
+    // A null prototype allows any field name, even `__proto__`.
     fields: Object.create(null) as MergedValue['fields'],
     assign: undefined,
     set: undefined,
@@ -93,7 +93,7 @@ function setField(to: MergedValue, field: FieldValue): void {
   }
 }
 
-/** The changes that give this value to a key without one. */
+/** Returns the changes that build this value from an empty key. */
 export function changesTo(value: MergedValue, path: readonly string[] = []): readonly Change[] {
   const changes: Change['change'][] = [];
   const { count, countUp, atLeast, atMost, flag, assign, set, onceSet } = value;

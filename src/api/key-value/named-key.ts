@@ -1,4 +1,4 @@
-/** The bucket and the key that a request names, with their limits. Functions throw OperationError, which names the field. */
+/** Validates the bucket and key of a request. These functions throw an OperationError that names the invalid field. */
 
 import type { LimitConfig } from '../../config/config.ts';
 import { invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
@@ -14,16 +14,13 @@ import type { Key } from '../../gen/kindred/v1/types.ts';
 
 const noBytes = new Uint8Array(0);
 
-/** Of all limits, the one for keys. */
 export type KeyLimits = Pick<LimitConfig, 'keyBytesMax'>;
 
-/** A key that a request names, and where the store keeps it. */
 export interface NamedKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
 }
 
-/** `buckets`: all of the configuration, by name. */
 export function namedKey(
   key: Key | undefined,
   buckets: ReadonlyMap<string, Bucket>,
@@ -34,22 +31,22 @@ export function namedKey(
   if (group.length + groupKey.length > 0)
     return groupedKey(key, { group, groupKey }, buckets, { keyBytesMax });
   const { length } = key.key;
-  if (length === 0) throw invalid('key.key', 'is empty; a key has 1 to 1,024 bytes');
+  if (length === 0) throw invalid('key.key', 'must not be empty; a key is 1 to 1,024 bytes long');
   if (length > keyBytesMax) throw tooLarge('key.key', length, keyBytesMax);
   const bucket = namedBucket(key.bucket, buckets, 'key.bucket');
   return { bucket, recordKey: recordKeyOf(bucket.name, key.key) };
 }
 
-/** The record key of a key with a group has the same maximum size as one without. */
+/** A record key has the same maximum size with or without a group. */
 function groupedKey(
   { bucket: name, key }: Key,
   { group, groupKey }: { readonly group: Uint8Array; readonly groupKey: Uint8Array },
   buckets: ReadonlyMap<string, Bucket>,
   { keyBytesMax }: KeyLimits,
 ): NamedKey {
-  if (key.length > 0) throw invalid('key.key', 'must be empty for a key with a group: that is group_key');
-  if (group.length === 0) throw invalid('key.group', 'is required for a group_key');
-  if (groupKey.length === 0) throw invalid('key.group_key', 'is required for a key with a group');
+  if (key.length > 0) throw invalid('key.key', 'must be empty when group is set; use group_key instead');
+  if (group.length === 0) throw invalid('key.group', 'is required when group_key is set');
+  if (groupKey.length === 0) throw invalid('key.group_key', 'is required when group is set');
   if (group.length > groupLengthMax) throw tooLarge('key.group', group.length, groupLengthMax);
   const rest = keyBytesMax - 1 - group.length;
   if (groupKey.length > rest) throw tooLarge('key.group_key', groupKey.length, Math.max(0, rest));
@@ -57,7 +54,7 @@ function groupedKey(
   return { bucket, recordKey: groupedRecordKeyOf(bucket.name, group, groupKey) };
 }
 
-/** The bucket that a request names in `field`: "default" when the name is empty. */
+/** Looks up the bucket that a request names in `field`. An empty name means "default". */
 export function namedBucket(wanted: string, buckets: ReadonlyMap<string, Bucket>, field: string): Bucket {
   const name = wanted === '' ? 'default' : wanted;
   const bucket = buckets.get(name);
@@ -68,6 +65,6 @@ export function namedBucket(wanted: string, buckets: ReadonlyMap<string, Bucket>
 
 export function checkBucketName(name: string, field: string): void {
   if (isBucketName(name)) return;
-  const problem = `is no bucket name: 1 to ${bucketNameLengthMax} of a-z, 0-9, underscore, dot and hyphen`;
+  const problem = `is not a valid bucket name; use 1 to ${bucketNameLengthMax} lowercase letters, digits, underscores, dots or hyphens`;
   throw invalid(field, problem);
 }

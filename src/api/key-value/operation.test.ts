@@ -42,7 +42,7 @@ afterEach(async () => {
   await port.stop();
 });
 
-test('a write that the gRPC library repeated by itself is refused unless it has a request id', async () => {
+test('rejects an automatic gRPC retry of a write without a request ID', async () => {
   const metadata = Metadata({ 'grpc-previous-rpc-attempts': '1' });
   const failure = await failureOf((options) =>
     clients.keyValue.put({ key, value: text('x') }, { ...options, metadata }),
@@ -56,7 +56,7 @@ test('a write that the gRPC library repeated by itself is refused unless it has 
   await clients.keyValue.get({ key }, { metadata });
 });
 
-test('the audit log gets no more of a refused write than a key may have', async () => {
+test('the audit log truncates the oversized key of a rejected write', async () => {
   const told: AuditEvent[] = [];
   const audited = await startClientPort({ audit: { writes: true, tell: (event) => told.push(event) } });
   const { channel, keyValue } = clientsOf(audited.address);
@@ -80,7 +80,7 @@ test('the audit log gets no more of a refused write than a key may have', async 
   ]);
 });
 
-test('the audit log names the group of a key', async () => {
+test('the audit log includes the group of a key', async () => {
   const told: AuditEvent[] = [];
   const audit = { writes: true, tell: (event: AuditEvent) => told.push(event) };
   const grouped = { bucket: '', group: Buffer.from('visits/ann'), groupKey: Buffer.from('monday') };
@@ -93,7 +93,7 @@ test('the audit log names the group of a key', async () => {
   expect(told[1]).not.toHaveProperty('group');
 });
 
-test('only a key with a group that is accepted makes the cluster store groups', async () => {
+test('only a valid grouped key enables key groups in the cluster', async () => {
   let opened = 0;
   const groups = { open: async (): Promise<void> => void opened++ };
   const node = { ...port.keyValue.node, groups };
@@ -110,7 +110,7 @@ test('only a key with a group that is accepted makes the cluster store groups', 
   expect(opened).toBe(1);
 });
 
-test('the outcome of a repeated write is unknown, because what it meets may be its own first attempt', async () => {
+test('a rejected retry has an unknown outcome, because it may conflict with its own first attempt', async () => {
   const metadata = Metadata({ 'grpc-previous-rpc-attempts': '1' });
   await clients.keyValue.put({ key, value: text('x') });
   const causality = { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT } as const;
@@ -124,7 +124,7 @@ test('the outcome of a repeated write is unknown, because what it meets may be i
   ).toMatchObject({ code: 10, detail: { reason: 22, writeOutcome: 2, safeToRetry: true } });
 });
 
-test('the outcome of a repeated write is unknown although the node that it was passed on to says otherwise', async () => {
+test('a forwarded retry has an unknown outcome even if the other node reports otherwise', async () => {
   const metadata = Metadata({ 'grpc-previous-rpc-attempts': '1' });
   const operations = port.keyValue;
   port.coordination.write = async (operation) => ({
@@ -138,7 +138,7 @@ test('the outcome of a repeated write is unknown although the node that it was p
   expect(second).toMatchObject({ code: 4, detail: { reason: 2, writeOutcome: 2, safeToRetry: true } });
 });
 
-test('an unknown outcome is never UNAVAILABLE, and its advice depends on the request id', async () => {
+test('an unknown outcome is never UNAVAILABLE, and its advice depends on the request ID', async () => {
   port.coordination.before = () => {
     throw new OperationError({
       kind: 'quorum-timeout',
@@ -171,7 +171,7 @@ test('an unknown outcome is never UNAVAILABLE, and its advice depends on the req
   expect(read.detail).toMatchObject({ writeOutcome: 0, safeToRetry: true });
 });
 
-test('a defect is INTERNAL with an incident id, and its text stays here', async () => {
+test('an unexpected error returns INTERNAL with an incident ID and does not leak its message', async () => {
   port.coordination.before = () => {
     throw new TypeError('secret path /etc');
   };
@@ -195,7 +195,7 @@ test('an unknown bucket is NOT_FOUND, a malformed name INVALID_ARGUMENT', async 
   expect(malformed.details).not.toContain('No Body');
 });
 
-test('a forwarded result is answered as if it were ours, errors included', async () => {
+test('returns forwarded results and errors like local ones', async () => {
   const other = await startClientPort();
   port.coordination.forward = (operation) =>
     other.keyValue.executeOperation(operation.encodeForwarded(), 1000, 1);
@@ -217,18 +217,18 @@ test('a forwarded result is answered as if it were ours, errors included', async
   await other.stop();
 });
 
-test('executeOperation answers failures as results', async () => {
+test('executeOperation returns failures as results', async () => {
   const bytes = Operation.encode(
     Operation.fromPartial({ id: 9, op: { $case: 'get', value: { key: {} } } }),
   ).finish();
   const result = OperationResult.decode(await port.keyValue.executeOperation(bytes, 1000, 1));
   expect(result).toMatchObject({ id: 9, status: { code: 3, detail: { field: 'key.key' } } });
   const empty = OperationResult.decode(await port.keyValue.executeOperation(new Uint8Array(0), 1000, 1));
-  const message = 'op: is required: get, put, delete, update or touch';
+  const message = 'op: is required; set one of get, put, delete, update or touch';
   expect(empty).toMatchObject({ status: { code: 3, message, detail: { field: 'op' } } });
 });
 
-test('what is measured: method, bucket, level, code', async () => {
+test('labels metrics with the method, bucket, level and code', async () => {
   await clients.keyValue.put({ key, value: text('x') });
   await clients.keyValue.get({
     key,

@@ -1,9 +1,7 @@
 /**
- * What an operation is, and how one request for it is carried out.
- *
- * Each operation has a file of its own with its limits, checks and answer (`get.ts`, `put.ts`), and a line in the table of
- * `key-value-service.ts`. A request can arrive as a call of its own (`execute`), in a batch or a pipeline, or from another node
- * (`forwarded-operation.ts`). In each case an `OperationRun` checks what all operations have in common, and counts the result.
+ * Each operation has its own file (`get.ts`, `put.ts`) and an entry in the table in `key-value-service.ts`. A request arrives as
+ * its own RPC (`execute`), or in a batch, in a pipeline or from another node (`forwarded-operation.ts`). In every case an
+ * `OperationRun` performs the common checks and records the result in the metrics.
  */
 
 import type { AuditLog } from '../../access/audit-log.ts';
@@ -53,93 +51,81 @@ import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from '.
 
 type Methods = KeyValueServiceDefinition['methods'];
 
-/** The name of an operation: that of its RPC, and of its field in the messages of batches and pipelines. */
+/** The name of an operation's RPC, which is also its field name in batch and pipeline messages. */
 export type OperationName = {
   [Name in keyof Methods]: Methods[Name]['responseStream'] extends true ? never : Name;
 }[keyof Methods];
 export type RequestOf<Name extends OperationName> = ReturnType<Methods[Name]['requestType']['decode']>;
 export type ResponseOf<Name extends OperationName> = ReturnType<Methods[Name]['responseType']['decode']>;
 
-/** What the file of an operation exports. */
 export interface ClientOperation<Name extends OperationName> {
   readonly name: Name;
-  /** The failure of a write says whether the write was applied. */
+  /** A failed write reports whether it was applied. */
   readonly kind: 'read' | 'write';
-  /** The permission that the operation needs for its key. */
+  /** The permission that the operation requires on its key. */
   readonly verb: Verb | 'any';
-  /**
-   * Checks the request, has the coordinator carry it out, and makes the answer. Rejects with errors that `run.failed`
-   * understands.
-   */
+  /** Validates and runs the request. Rejects with errors that `run.failed` can convert to a status. */
   execute(request: RequestOf<Name>, run: OperationRun<Name>): Promise<ResponseOf<Name>>;
 }
 
-/** Operations by name. The compiler refuses a table that lacks one of `Names`. */
+/** Operations by name. A table that is missing one of `Names` fails to compile. */
 export type OperationTable<Names extends OperationName> = {
   readonly [Name in Names]: ClientOperation<Name>;
 };
 
-/**
- * Who asks for an operation: a client, or another node on behalf of its client. Everything that this node knows of the caller
- * belongs here.
- */
+/** A client, or another node acting for its client. All information about the caller belongs here. */
 export type Caller =
-  /** `rights`: what the client may do. `undefined`: everything. */
+  /** `rights` is `undefined` if the client is unrestricted. */
   | { readonly kind: 'client'; readonly rights: CallerRights | undefined }
-  /**
-   * `placedBy`: the number of the map by which that node placed the key. `leads`: set if this node is to lead a linearizable key.
-   */
+  /** `placedBy` is the sender's map version. `leads` is set if this node should lead a linearizable key. */
   | { readonly kind: 'node'; readonly placedBy: number; readonly leads?: PassedOn | undefined };
 
-/** How a request came. */
+/** Describes how a request arrived. */
 export interface Circumstances {
   readonly caller: Caller;
   /** In monotonic milliseconds. */
   readonly deadlineMs: number;
-  /** The client's gRPC library sent the request before, by itself. */
+  /** True if the client's gRPC library retried the request automatically. */
   readonly isRetry: boolean;
   /**
-   * Where the request stands in its batch, for the field that an error names: `mutations[3].put.` comes before the field, and
-   * `keys[3]` takes the place of `key`. Empty when it came alone.
+   * The request's position in its batch, for field paths in errors. `mutations[3].put.` is prepended to the field, and `keys[3]`
+   * replaces `key`. Empty outside a batch.
    */
   readonly fieldPrefix: string;
-  /** The call of a client. `undefined`: another node asks, and has counted the call. */
+  /** The client's call, or `undefined` if another node forwarded the request and has already counted it. */
   readonly call?: Pick<Call, 'address'> | undefined;
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
-/** Any client, if no permissions were set up. */
+/** The caller when access control is not configured. */
 const client: Caller = { kind: 'client', rights: undefined };
 
-/** How a request of a client came. */
 export function fromClient(call: Call, fieldPrefix: string): Circumstances {
   const { deadlineMs, isRetry, rights } = call;
   const caller = rights === undefined ? client : ({ kind: 'client', rights } as const);
   return { caller, deadlineMs, isRetry, fieldPrefix, call };
 }
 
-/** The circumstances of a request that this node makes for a client whose permission it has already checked. */
+/** Describes a request that this node makes for a client whose permissions it has already checked. */
 export function fromThisNode(deadlineMs: number): Circumstances {
   return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
 }
 
-/** What the operations need of the node. */
 export interface OperationDependencies {
   readonly env: Env;
   readonly coordination: Coordination;
-  /** The same for keys of linearizable buckets. */
+  /** The counterpart of `coordination` for linearizable buckets. */
   readonly keyOperations: KeyOperations;
-  /** All buckets of the configuration, by name. */
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
   readonly tokens: ContextTokens;
-  /** The version of the layout in use, for errors. */
+  /** Returns the current map version, for error details. */
   readonly layoutVersion: () => number;
-  /** Members and fields in total that a value which merges by itself may have. */
+  /** The maximum total number of members and fields in a CRDT value. */
   readonly membersMax: number;
   /** `open` rejects with OperationError until every member of the cluster can store CRDTs. */
   readonly dataTypes: { open(deadlineMs: number): Promise<void> };
-  /** `open` rejects with OperationError until every member of the cluster can store keys with a group. */
+  /** `open` rejects with OperationError until every member of the cluster can store key groups. */
   readonly groups: { open(deadlineMs: number): Promise<void> };
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };
@@ -148,13 +134,13 @@ export interface OperationDependencies {
     'requestEnded' | 'siblingsPerRead' | 'valueBytes' | 'replayedWrites' | 'writeOutcomeUnknown'
   >;
   readonly reportIncident: ReportIncident;
-  /** Learns which keys and callers this node is busy with. */
+  /** Tracks the busiest keys and callers. */
   readonly hotSpots?: HotSpots | undefined;
-  /** Records writes, if the configuration asks for that. */
+  /** Records writes if write auditing is enabled. */
   readonly audit?: Pick<AuditLog, 'tell' | 'writes'> | undefined;
 }
 
-/** Carries out the request of a call. Rejects with StatusError only. */
+/** Runs a unary request. Rejects only with StatusError. */
 export async function execute<Name extends OperationName>(
   operation: ClientOperation<Name>,
   request: RequestOf<Name>,
@@ -173,7 +159,7 @@ export async function execute<Name extends OperationName>(
   }
 }
 
-/** One request while it is carried out. Its end is counted under the bucket and level that are known by then. */
+/** An in-flight request. Its metrics are labeled with the bucket and consistency level, if known when it ends. */
 export class OperationRun<Name extends OperationName> {
   readonly node: OperationDependencies;
   readonly how: Circumstances;
@@ -197,8 +183,8 @@ export class OperationRun<Name extends OperationName> {
   }
 
   /**
-   * Throws OperationError if the caller lacks the permission for the key or has used up its quota. This is checked first, because
-   * every other refusal reveals something about the cluster. For operations from another node, that node has checked it.
+   * Throws OperationError if the caller lacks permission or is over its quota. This check comes first because every other error
+   * reveals something about the cluster. For forwarded operations, the sender has already checked.
    */
   checkRights(): void {
     const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
@@ -206,16 +192,13 @@ export class OperationRun<Name extends OperationName> {
     if (wait !== undefined) throw new OperationError(wait);
   }
 
-  /** Whether this operation may store the first key with a group. */
+  /** True if this operation could store the cluster's first grouped key. */
   get needsGroups(): boolean {
     // An empty group counts as no group.
     return this.#operation.kind === 'write' && (this.#request.key?.group?.length ?? 0) > 0;
   }
 
-  /**
-   * Rejects with OperationError. After this there is no way back to an earlier release, so a key that is refused must not come
-   * this far.
-   */
+  /** Enables key groups. That rules out a downgrade, so the key is validated first. Rejects with OperationError. */
   async openGroups(): Promise<void> {
     this.key(this.#request.key);
     await this.node.groups.open(this.how.deadlineMs);
@@ -225,31 +208,30 @@ export class OperationRun<Name extends OperationName> {
     return this.#request.key?.bucket || 'default';
   }
 
-  /** Whether the answer may show what the key holds. */
+  /** True if the response may include the key's value. */
   get mayRead(): boolean {
     return this.#rights?.allows('read', keyTarget(this.#request.key)) !== false;
   }
 
-  /** Throws OperationError if `mayRead` is false. For writes whose answer reveals something of the value. */
+  /** Throws OperationError unless `mayRead` is true. Used by writes whose response reveals something about the value. */
   requireRead(): void {
     const rejection = this.#rights?.refusal('read', keyTarget(this.#request.key));
     if (rejection !== undefined) throw new OperationError(rejection);
   }
 
-  /** `undefined`: the caller may do everything. */
+  /** `undefined` if the caller is unrestricted. */
   get #rights(): CallerRights | undefined {
     const { caller } = this.how;
     return caller.kind === 'client' ? caller.rights : undefined;
   }
 
-  /** The key that the request names. Throws OperationError, as `read` and `write` do. */
+  /** Validates the request's key. Throws OperationError, as do `read` and `write`. */
   key(key: Key | undefined): NamedKey {
     const named = namedKey(key, this.node.buckets, this.node.limits);
     this.#key = named;
     return named;
   }
 
-  /** The read that these options ask for. */
   read({ bucket, recordKey }: NamedKey, options: ReadOptions | undefined): ReadOperation {
     const strength = strengthOf(options?.strength, bucket, 'read');
     this.#level = strengthText(strength);
@@ -268,7 +250,6 @@ export class OperationRun<Name extends OperationName> {
     return read;
   }
 
-  /** The write that these options ask for. */
   write(
     { bucket, recordKey }: NamedKey,
     intent: ClientIntent,
@@ -293,7 +274,7 @@ export class OperationRun<Name extends OperationName> {
     };
   }
 
-  /** The operation on a linearizable key that this request makes. */
+  /** Builds the operation on a linearizable key. */
   keyOperation({ bucket, recordKey }: NamedKey, request: KeyRequest): KeyOperation {
     this.#level = strengthText(linearizable);
     const { caller, deadlineMs, isRetry } = this.how;
@@ -310,14 +291,14 @@ export class OperationRun<Name extends OperationName> {
     };
   }
 
-  /** An operation whose client has stopped waiting is not begun. */
+  /** Throws if the deadline has already passed, so that the operation never starts. */
   #checkTime(): void {
     if (this.how.deadlineMs > this.#startedMs) return;
     const outcome = this.#operation.kind === 'write' ? 'not-applied' : 'not-a-write';
     throw new OperationError({ kind: 'expired', outcome });
   }
 
-  /** Encodes the request for another node, which otherwise wouldn't know that a gRPC library has retried the call. */
+  /** Encodes the request for forwarding. The flag tells the other node that a gRPC library retried the call. */
   encodeWithRetryFlag(): Uint8Array {
     const { name, kind } = this.#operation;
     const { options } = this.#request as { readonly options?: WriteOptions | undefined };
@@ -328,19 +309,19 @@ export class OperationRun<Name extends OperationName> {
     );
   }
 
-  /** The answer of the node that the request was passed on to. Throws StatusError when the request failed there. */
+  /** Decodes the response to a forwarded request. Throws StatusError if the request failed on the other node. */
   forwarded({ result }: Extract<WriteResult, { readonly kind: 'forwarded' }>): ResponseOf<Name> {
     return decodeResult(this.#operation.name, result);
   }
 
-  /** Counts an answer. */
+  /** Records a successful response in the metrics and quotas. */
   answered(response: ResponseOf<Name>): void {
     const rights = this.#rights;
     if (rights?.isCounted === true) rights.moved(this.#bucketName, movedBytes(this.#request, response));
     this.#ended('OK', '');
   }
 
-  /** The complete status of whatever ended the operation, counted. */
+  /** Converts an error to a status and records it in the metrics. */
   failed(error: unknown): ItemStatus {
     const { tokens, layoutVersion, reportIncident, metrics } = this.node;
     const key = this.#key;
@@ -378,10 +359,10 @@ export class OperationRun<Name extends OperationName> {
   }
 
   #tell(method: string, code: string): void {
-    // The node that took the call reports it.
+    // Only the node that received the client's call logs the write.
     if (this.#operation.kind !== 'write' || this.how.caller.kind === 'node') return;
     const identity = this.#rights?.describe().identity ?? '';
-    // A refused name may be very long.
+    // An invalid name can be very long.
     const bucket = this.#bucketName.slice(0, bucketNameLengthMax);
     const text = (bytes: Uint8Array | undefined, lengthMax: number): string =>
       Buffer.from(bytes?.subarray(0, lengthMax) ?? []).toString();
@@ -404,11 +385,11 @@ export function decodeResult<Name extends OperationName>(name: Name, bytes: Uint
   const { status, result } = OperationResult.decode(bytes);
   if (status !== undefined && status.code !== 0) throw new StatusError(status);
   if (result?.$case !== name)
-    throw new Error(`a forwarded ${name} was answered with ${result?.$case ?? 'nothing'}`);
+    throw new Error(`unexpected response to a forwarded ${name}: ${result?.$case ?? 'nothing'}`);
   return result.value as ResponseOf<Name>;
 }
 
-/** Puts the path of the batch item before the field that the error names. */
+/** Prepends the batch item's path to the field that the error names. */
 function prefixed(error: unknown, prefix: string): unknown {
   if (prefix === '' || !(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
   const { field } = error.failure;
@@ -416,7 +397,6 @@ function prefixed(error: unknown, prefix: string): unknown {
   return new OperationError({ ...error.failure, field: full });
 }
 
-/** Whether a write may be sent again without a second effect. */
 export function hasRequestId(request: { readonly options?: object | undefined }): boolean {
   const { requestId } = (request.options ?? {}) as Partial<WriteOptions>;
   return requestId !== undefined && requestId.length > 0;

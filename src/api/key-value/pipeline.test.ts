@@ -23,7 +23,7 @@ afterEach(async () => {
 
 type Request = Parameters<Clients['keyValue']['pipeline']>[0] extends AsyncIterable<infer R> ? R : never;
 
-/** A stream of requests that a test feeds. */
+/** A request stream that the test writes to. */
 class Feed implements AsyncIterable<Request> {
   readonly #queue: Request[] = [];
   #wake: () => void = () => {};
@@ -77,7 +77,7 @@ const get = (id: number, name = `k${id}`): NonNullable<PipelineRequest['operatio
   timeout: undefined,
 });
 
-/** Collects all results of a stream; `messages` is how many messages they came in. */
+/** Collects all results of a stream. `messages` counts the response messages. */
 function collect(feed: AsyncIterable<Request>, signal?: AbortSignal) {
   const results: OperationResult[] = [];
   const state = { results, messages: 0, done: Promise.resolve() };
@@ -87,12 +87,12 @@ function collect(feed: AsyncIterable<Request>, signal?: AbortSignal) {
       results.push(...message.results);
     }
   })();
-  // Looked at by the tests that expect it.
+  // Tests that expect a failure check it themselves.
   state.done.catch(() => {});
   return state;
 }
 
-test('every operation is answered once, by id, and the stream ends after the last', async () => {
+test('returns one result per operation, by ID, and then ends the stream', async () => {
   const feed = new Feed();
   const responses = collect(feed);
   for (let batch = 0; batch < 10; batch++) {
@@ -111,7 +111,7 @@ test('every operation is answered once, by id, and the stream ends after the las
   expect(port.server.requestsInFlight).toBe(0);
 });
 
-test('results come in any order: a slow operation holds nobody up', async () => {
+test('a slow operation does not block other results', async () => {
   let release: () => void = () => {};
   port.coordination.before = (operation) =>
     Buffer.from(operation.recordKey).toString().endsWith('slow')
@@ -127,7 +127,7 @@ test('results come in any order: a slow operation holds nobody up', async () => 
   expect(responses.results.map(({ id }) => id)).toEqual([2, 1]);
 });
 
-test('no more operations run than the bound, and reading stops beyond it', async () => {
+test('limits in-flight operations and pauses reading at the limit', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feed = new Feed();
@@ -152,7 +152,7 @@ test('no more operations run than the bound, and reading stops beyond it', async
   expect(most).toBe(100);
 });
 
-test('a full node holds pipelines back and refuses nobody on them', async () => {
+test('a node at capacity applies backpressure instead of rejecting operations', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feeds = [new Feed(), new Feed(), new Feed()];
@@ -179,7 +179,7 @@ test('a full node holds pipelines back and refuses nobody on them', async () => 
   );
 });
 
-test('an id in flight cannot be used again; afterwards it can', async () => {
+test('an ID can be reused only after its operation completes', async () => {
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
   const feed = new Feed();
@@ -201,7 +201,7 @@ test('an id in flight cannot be used again; afterwards it can', async () => {
   expect(responses.results[2]?.status).toBeUndefined();
 });
 
-test('an operation has its own time-out', async () => {
+test('each operation has its own timeout', async () => {
   const deadlines: number[] = [];
   port.coordination.before = (operation) => {
     deadlines.push(operation.deadlineMs - performance.now());
@@ -218,7 +218,7 @@ test('an operation has its own time-out', async () => {
   });
   feed.end();
   await responses.done;
-  // Each less 5 % for the way back, and a little for the way here.
+  // Each timeout is reduced by 5% for the response, and slightly by the request latency.
   for (const [i, asked] of [1000, 10_000, 5000].entries()) {
     expect(deadlines[i]).toBeGreaterThan(asked * 0.85);
     expect(deadlines[i]).toBeLessThanOrEqual(asked * 0.95);
@@ -229,7 +229,7 @@ test('an operation has its own time-out', async () => {
   });
 });
 
-test('a client that leaves stops what was not begun', async () => {
+test('a client disconnect cancels operations that have not started', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const abort = new AbortController();
@@ -239,7 +239,7 @@ test('a client that leaves stops what was not begun', async () => {
   await expect.poll(() => waiting.length).toBe(100);
   abort.abort();
   await expect(responses.done).rejects.toThrow();
-  // The reset travels on the same connection, before this call: once that is answered, the server knows.
+  // The reset precedes this call on the same connection, so the server has seen it once the call returns.
   await clients.buckets.getBucket({});
   await expect
     .poll(() => {
@@ -250,7 +250,7 @@ test('a client that leaves stops what was not begun', async () => {
   expect(port.coordination.writes).toBe(100);
 });
 
-test('a slow reader is waited for, and no result is lost', async () => {
+test('waits for a slow reader without losing results', async () => {
   const data = 'x'.repeat(100_000);
   await clients.keyValue.put({ key: { key: Buffer.from('big') }, value: { data: Buffer.from(data) } });
   const feed = new Feed();
@@ -264,7 +264,7 @@ test('a slow reader is waited for, and no result is lost', async () => {
   for await (const { results } of clients.keyValue.pipeline(feed)) {
     if (first) {
       first = false;
-      // While nothing is taken, the server starts no more than fits its bounds: far from all 1,000 reads.
+      // While the client reads nothing, the server stays within its limits and starts far fewer than 1,000 reads.
       await expect.poll(() => port.server.requestsInFlight).toBe(0);
       expect(port.coordination.reads).toBeLessThan(600);
     }
@@ -281,7 +281,7 @@ test('a slow reader is waited for, and no result is lost', async () => {
   expect(largest).toBeLessThan(1024 * 1024);
 });
 
-test('reads of large values begin a few at a time, whatever one message asks for', async () => {
+test('starts reads of large values a few at a time, even from a single message', async () => {
   const data = Buffer.alloc(1_000_000);
   await clients.keyValue.put({ key: { key: Buffer.from('big') }, value: { data } });
   const feed = new Feed();
@@ -289,7 +289,7 @@ test('reads of large values begin a few at a time, whatever one message asks for
   const abort = new AbortController();
   const taken = clients.keyValue.pipeline(feed, { signal: abort.signal })[Symbol.asyncIterator]();
   expect((await taken.next()).value?.results.length).toBeGreaterThan(0);
-  // The node is at rest when what it holds does not change any more.
+  // The node is idle once its buffered bytes stop changing.
   let held = -1;
   await expect
     .poll(
@@ -323,7 +323,7 @@ test('too many operations in one message end the stream', async () => {
   expect(responses.results).toHaveLength(1000);
 });
 
-test('a stream that goes wrong while a write is under way does not say that nothing was applied', async () => {
+test('a stream that fails with a write in flight does not report that nothing was applied', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feed = new Feed();
@@ -344,7 +344,7 @@ test('a stream that goes wrong while a write is under way does not say that noth
     .toBe(1);
 });
 
-test('a draining node finishes what it took, refuses the rest, and ends the stream', async () => {
+test('a draining node finishes accepted operations, rejects the rest, and ends the stream', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feed = new Feed();

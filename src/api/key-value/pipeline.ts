@@ -1,9 +1,9 @@
 /**
- * One Pipeline stream. It processes many operations at once and answers them in any order. Clients match answers to operations by
- * id. Results that are ready in the same tick are sent in one message.
+ * A Pipeline stream runs operations concurrently and responds in any order. Clients match results to operations by ID. Results that
+ * are ready in the same tick are sent in one message.
  *
- * A stream starts no operation and reads no message while it has `operationsMax` operations in flight or too many unsent bytes,
- * or while the node is full. HTTP/2's flow control then holds the client back, so at most one message waits on the node.
+ * The stream stops starting operations and reading messages while it has `operationsMax` operations in flight or too many unsent
+ * bytes, or while the node is at capacity. HTTP/2 flow control then blocks the client, so at most one message is queued.
  */
 
 import type { LimitConfig } from '../../config/config.ts';
@@ -26,7 +26,7 @@ import { weightOfValue } from './merged-value.ts';
 import { type Circumstances, fromClient } from './operation.ts';
 
 export interface PipelineOptions extends DeadlineOptions {
-  /** Most operations of one stream in flight. Results that the network has not taken count, too. */
+  /** The maximum number of in-flight operations per stream, including those whose results are still unsent. */
   readonly operationsMax: number;
   readonly limits: Pick<LimitConfig, 'batchBytesMax'>;
 }
@@ -37,18 +37,14 @@ export interface PipelineDependencies {
   readonly admission: Admission;
 }
 
-/** The most operations in one message. */
 const messageOperationsMax = 1000;
-/** The approximate maximum size of a message with results, because clients usually accept no more than 4 MiB. */
+/** The target size of a response message. Clients usually accept at most 4 MiB. */
 const messageBytesTarget = 512 * 1024;
-/** A stream with more bytes than this in results that the client has not taken starts nothing new. */
+/** A stream starts no new operations while its unsent results exceed this size. */
 const unsentBytesMax = 8 * 1024 * 1024;
-/**
- * The most reads that one stream begins in one tick. All their values are in memory at the end of the tick, before a bound could
- * stop them.
- */
+/** Limits reads per stream and tick, because all their values are in memory before a byte limit can take effect. */
 const readsPerTick = 64;
-/** The approximate size of a result without its values. */
+/** The approximate size of a result, excluding its values. */
 const resultBytes = 128;
 
 type Call = DuplexCall<PipelineRequest, PipelineResponse>;
@@ -57,10 +53,10 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   readonly #deps: PipelineDependencies;
   readonly #options: PipelineOptions;
   readonly #call: Call;
-  /** The operations of the last message. Those from `#nextWaiting` on have not started. */
+  /** The operations of the last message. Operations from index `#nextWaiting` onward have not started. */
   #waiting: readonly Operation[] = [];
   #nextWaiting = 0;
-  /** Bytes of the waiting operations, divided by their number. */
+  /** The average size of a waiting operation. */
   #waitingBytes = 0;
   readonly #ids = new RenewedSet<number>();
   #running = 0;
@@ -94,7 +90,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       this.#reject(tooLarge('operations', bytes, batchBytesMax));
       return;
     }
-    // This message was already sent when reading stopped, so it joins what is left of the last one.
+    // This message was already in flight when reading paused, so append it to the operations that are still waiting.
     const left = this.#waiting.length - this.#nextWaiting;
     this.#waiting = left > 0 ? [...this.#waiting.slice(this.#nextWaiting), ...operations] : operations;
     this.#nextWaiting = 0;
@@ -125,9 +121,9 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     this.#endIfDone();
   }
 
-  /** Starts as many operations as there is room for. Reads the next message only when no operation waits. */
+  /** Starts as many operations as capacity allows. Reads the next message only when no operation is waiting. */
   #advance(): void {
-    // A node that shuts down refuses what waits, and a refusal needs no room.
+    // During shutdown, waiting operations are rejected, which needs no capacity.
     while (!this.#ended && this.#nextWaiting < this.#waiting.length && (this.#shutdown || this.#hasRoom())) {
       const operation = this.#waiting[this.#nextWaiting] as Operation;
       const isRead = this.#deps.operations.isRead(operation.op);
@@ -150,14 +146,14 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   #hasRoom(): boolean {
     const inFlight = this.#running + this.#results.length;
     if (inFlight >= this.#options.operationsMax) return false;
-    // Safe, because each operation in flight calls `#advance` when it is done.
+    // This fault injection is safe because each in-flight operation calls `#advance` when it completes.
     if (inFlight > 0 && this.#deps.env.rarePath('pipeline-of-one')) return false;
     const coming = this.#runningReads * this.#deps.admission.expectedResponseBytes;
-    // One read is always allowed, however large its answer may be.
+    // One read is always allowed, however large its response may be.
     return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
   }
 
-  /** Whether another read may begin in this tick. The others begin in the next one, when the sizes of the answers are known. */
+  /** Returns whether another read may start in this tick. The rest wait a tick, until the response sizes are known. */
   #mayRead(): boolean {
     if (this.#readsThisTick >= readsPerTick) return false;
     if (this.#readsThisTick++ > 0) return true;
@@ -186,7 +182,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     }
     if (this.#ids.has(id)) {
       admission.leave(bytes);
-      const problem = `${id} is in flight on this stream already: take another`;
+      const problem = `operation ${id} is already in flight on this stream; use a different ID`;
       this.#push(this.#rejected(operation, invalid('id', problem).failure));
       return;
     }
@@ -208,7 +204,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
         admission.answered(weightOf(result));
       }
       this.#ids.delete(id);
-      // This comes before `leave`, which may let other requests in. The bytes of the result must be counted by then.
+      // Count the result's bytes before calling `leave`, which may admit other requests.
       this.#push(result);
       admission.leave(bytes);
     });
@@ -219,7 +215,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     let leftMs = Number.POSITIVE_INFINITY;
     if (timeout !== undefined) {
       leftMs = microsOfDuration(timeout, 'timeout') / 1000;
-      if (leftMs <= 0) throw invalid('timeout', 'must be more than zero');
+      if (leftMs <= 0) throw invalid('timeout', 'must be greater than zero');
     }
     const deadlineMs = this.#deps.env.clock.monotonicMs() + workMs(leftMs, this.#options);
     return { ...fromClient(this.#call, ''), deadlineMs: Math.min(deadlineMs, this.#call.deadlineMs) };
@@ -252,7 +248,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       const all = from === 0 && to === results.length;
       this.#unsentBytes -= bytes;
       sentBytes += bytes;
-      // From here on the client port counts the bytes.
+      // The gRPC server accounts for the bytes from this point on.
       this.#blocked = !this.#call.send({ results: all ? results : results.slice(from, to) });
       from = to;
     }
@@ -281,7 +277,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     if (bytes > 0) this.#deps.admission.release(bytes);
   }
 
-  /** Ends the stream because of a message that breaks a limit. Operations in flight go on, but nobody hears their results. */
+  /** Fails the stream after a message exceeds a limit. In-flight operations continue, but their results are discarded. */
   #reject(error: unknown): void {
     this.#ended = true;
     const endsOthers = this.#running > 0 || this.#results.length > 0;
@@ -307,7 +303,7 @@ function failureOf(error: unknown): Failure {
   throw error;
 }
 
-/** About how many bytes a result will have on the wire. This bounds memory, so it need not be exact. */
+/** Estimates the encoded size of a result. It is only used to bound memory, so it need not be exact. */
 function weightOf({ status, result }: OperationResult): number {
   if (status !== undefined) return resultBytes + status.message.length + (status.detail?.context.length ?? 0);
   if (result === undefined) return resultBytes;

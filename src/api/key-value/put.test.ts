@@ -61,7 +61,7 @@ test('put, get, overwrite, delete, re-create', async () => {
   expect(dataOf((await keyValue.get({ key })).versions)).toEqual(['three']);
 });
 
-test('a write tells how many versions are held beside it', async () => {
+test('a write reports the number of versions that the key holds', async () => {
   const { keyValue } = clients;
   const first = await keyValue.put({ key, value: text('first') });
   expect(first.versionsHeld).toBe(1);
@@ -71,7 +71,7 @@ test('a write tells how many versions are held beside it', async () => {
   expect(left.versionsHeld).toBe(1);
   const right = await keyValue.put({ key, value: text('right'), causality });
   expect(right.versionsHeld).toBe(2);
-  // A repetition counts what is held by now.
+  // A retry reports the current count.
   const repeated = await keyValue.put({ key, value: text('left'), causality, options: { requestId } });
   expect(repeated).toMatchObject({ versionsHeld: 2, report: { replayed: true } });
   const deleted = await keyValue.delete({ key, causality });
@@ -85,7 +85,7 @@ test('a write tells how many versions are held beside it', async () => {
   expect(resolved.versionsHeld).toBe(1);
 });
 
-test('a context of another key, another cluster, or damaged, is refused', async () => {
+test('rejects a context that is corrupt or belongs to another key or cluster', async () => {
   const { keyValue } = clients;
   const put = await keyValue.put({ key, value: text('x') });
   const other = { key: Buffer.from('other') };
@@ -108,7 +108,7 @@ test('a context of another key, another cluster, or damaged, is refused', async 
   expect(dataOf((await keyValue.get({ key })).versions)).toEqual(['x']);
 });
 
-test('blind modes: REJECT refuses a live key with its context, ADD_SIBLING keeps everything', async () => {
+test('blind REJECT fails on a live key and returns its context, and ADD_SIBLING keeps all versions', async () => {
   const { keyValue } = clients;
   const reject = { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT } as const;
   await keyValue.put({ key, value: text('a'), causality: reject });
@@ -126,7 +126,7 @@ test('blind modes: REJECT refuses a live key with its context, ADD_SIBLING keeps
   expect((await keyValue.get({ key })).versions).toHaveLength(2);
 });
 
-test('siblings are bounded, and the refusal carries what resolves them', async () => {
+test('limits siblings, and the error carries a context that resolves them', async () => {
   const { keyValue } = clients;
   const bounded = { key: Buffer.from('k'), bucket: 'short' };
   await keyValue.put({ key: bounded, value: text('a'), causality: addSibling });
@@ -143,7 +143,7 @@ test('siblings are bounded, and the refusal carries what resolves them', async (
   expect(dataOf((await keyValue.get({ key: bounded })).versions)).toEqual(['abc']);
 });
 
-test('a ttl becomes a time once; the bucket default applies; an expired value is absent', async () => {
+test('converts a TTL once, applies the bucket default, and treats an expired value as absent', async () => {
   const { keyValue } = clients;
   await keyValue.put({ key, value: text('x'), expiry: { $case: 'ttl', value: { seconds: 3600, nanos: 0 } } });
   const first = await keyValue.get({ key });
@@ -173,7 +173,7 @@ const metadata = fc.dictionary(
   { maxKeys: 8 },
 );
 
-test('equal values are equal bytes, whatever the order of their metadata', () => {
+test('equal values encode identically regardless of metadata order', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), words, metadata, (data, contentType, facts) => {
       const names = Object.keys(facts);
@@ -185,7 +185,7 @@ test('equal values are equal bytes, whatever the order of their metadata', () =>
   );
 });
 
-test('a value of nothing but data is encoded as the generated code does it', () => {
+test('a data-only value encodes the same as with the generated code', () => {
   for (const length of [0, 1, 127, 128, 16_383, 16_384, 70_000]) {
     const value = { data: new Uint8Array(length).fill(length), contentType: '', metadata: {} };
     expect(Buffer.compare(encodeValue(value), Value.encode(value).finish())).toBe(0);

@@ -1,5 +1,3 @@
-/** Put: stores a value under a key. */
-
 import { invalid } from '../../core/coordinator/failure.ts';
 import { requireNoCondition } from '../linearizable/linearizable-options.ts';
 import { putLinearizable } from '../linearizable/linearizable-writes.ts';
@@ -17,7 +15,7 @@ export const put: ClientOperation<'put'> = {
     const { value, options } = request;
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
-    if (value === undefined) throw invalid('value', 'is required; an empty Value stores zero bytes');
+    if (value === undefined) throw invalid('value', 'is required; to store zero bytes, send an empty Value');
     checkValue(value, bucket.valueBytesMax, node.limits);
     if (bucket.conflictPolicy === 'linearizable') return await putLinearizable(request, value, key, run);
     requireNoCondition(request);

@@ -1,4 +1,4 @@
-/** Records as clients see them: for Get and Touch, and for diagnosis. */
+/** Converts records to the form that clients see, for Get, Touch and diagnostics. */
 
 import {
   compareWritten,
@@ -17,10 +17,10 @@ import { Value, type Version as WireVersion } from '../../gen/kindred/v1/types.t
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { mergedVersion } from './merged-value.ts';
 
-/** What a read does if the key holds several concurrent versions. */
+/** How a read handles concurrent versions. */
 export type ConflictMode = 'return-all' | 'pick-latest' | 'fail';
 
-/** One version as clients see it. An expired version is shown as a deletion. */
+/** Converts a version to its message. An expired version appears as a deletion. */
 export function versionMessage(version: Version, nowMicros: number, omitData: boolean): WireVersion {
   const { value, expiresAt } = version;
   let body: WireVersion['body'];
@@ -39,16 +39,13 @@ export function versionMessage(version: Version, nowMicros: number, omitData: bo
   };
 }
 
-/** What a reader finds in a record at a given time. */
+/** The state of a record as seen by a reader at a given time. */
 export type ReadState =
   | { readonly kind: 'absent' }
   | { readonly kind: 'found'; readonly version: Version }
-  /** What updates have made of the key. */
+  /** A CRDT value. */
   | { readonly kind: 'merged'; readonly state: TypedState }
-  /**
-   * Several concurrent versions, at least one of them live. A deletion that raced a put is among them. `state` is set if updates
-   * raced a put.
-   */
+  /** Concurrent versions, including deletions. At least one is live. `state` is set if updates raced with a put. */
   | {
       readonly kind: 'conflict';
       readonly versions: readonly Version[];
@@ -73,7 +70,7 @@ export function readStateOf(record: VersionedRecord | undefined, nowMicros: numb
 
 const absent: ReadState = { kind: 'absent' };
 
-/** The live version that was written last. The dot breaks ties, so that every node chooses the same version. */
+/** Returns the most recently written live version. The dot breaks ties so that every node picks the same version. */
 export function latestOf(versions: readonly Version[], nowMicros: number): Version | undefined {
   let latest: Version | undefined;
   for (const version of versions) {
@@ -90,7 +87,7 @@ export interface ReadView {
   readonly omitData: boolean;
 }
 
-/** The answer of a read. Throws OperationError when there are several versions and the reader asked to fail then. */
+/** Builds a read response. Throws OperationError if there are siblings and `onConflict` is `fail`. */
 export function getResponseOf(
   record: VersionedRecord | undefined,
   report: GetResponse['report'],
@@ -113,7 +110,7 @@ export function getResponseOf(
   }
   if (view.onConflict === 'fail') {
     const count = state.versions.length + (merged === undefined ? 0 : 1);
-    const problem = `the key holds ${count} concurrent versions`;
+    const problem = `the key has ${count} concurrent versions`;
     throw new OperationError({ kind: 'conflict', record, problem });
   }
   if (view.onConflict === 'pick-latest') {

@@ -13,7 +13,7 @@ test('every level has one number and one name', () => {
   expect(strengthText({ kind: 'level', level: 'each-quorum' })).toBe('EACH_QUORUM');
 });
 
-test('a span becomes a time once, and the default of the bucket applies', () => {
+test('converts a TTL to an absolute time and applies the bucket default', () => {
   const nowMicros = 1_000_000_000;
   const ttl = { $case: 'ttl', value: { seconds: 2, nanos: 500 } } as const;
   expect(expiryOf(ttl, testBucket, nowMicros)).toEqual({ kind: 'at', micros: nowMicros + 2_000_001 });

@@ -1,9 +1,6 @@
 /**
- * The options of a request, translated for the store: levels, durability, hand-off, what a write supersedes, when a value
- * expires, and the request id. The bucket supplies what a request leaves out. Functions named `...Message` translate options back
- * into messages.
- *
- * Functions that read a request throw OperationError, which names the field.
+ * Converts request options to their internal form, using the bucket's defaults for unset options. Invalid options throw an
+ * OperationError that names the field. Functions named `...Message` convert in the other direction.
  */
 
 import type { Causality, Expiry } from '../../core/causality/coordinated-write.ts';
@@ -42,7 +39,7 @@ const levels: readonly (ConsistencyLevel | undefined)[] = [
   'linearizable',
 ];
 
-/** `undefined` for UNSPECIFIED. */
+/** Returns `undefined` for UNSPECIFIED. */
 export function levelOf(wire: number, field: string): ConsistencyLevel | undefined {
   if (wire === 0) return undefined;
   const level = levels[wire];
@@ -54,7 +51,7 @@ export function levelMessage(level: ConsistencyLevel): WireLevel {
   return levels.indexOf(level) as WireLevel;
 }
 
-/** UNSPECIFIED when the request named a number of replicas and not a level. */
+/** Returns UNSPECIFIED if the request specified a replica count instead of a level. */
 export function achievedMessage(strength: Strength): WireLevel {
   return strength.kind === 'level' ? levelMessage(strength.level) : WireLevel.CONSISTENCY_LEVEL_UNSPECIFIED;
 }
@@ -70,7 +67,7 @@ function byLevel<Value>(valueFor: (level: ConsistencyLevel) => Value): Record<Co
 const levelTexts = byLevel((level) => level.toUpperCase().replace('-', '_'));
 const strengthOfLevel = byLevel((level): Strength => ({ kind: 'level', level }));
 
-/** `QUORUM`, or `2` for an explicit number. Used as the `level` label of metrics and logs. */
+/** Returns a name such as `QUORUM`, or `2` for a replica count. Used as the `level` label in metrics and logs. */
 export function strengthText(strength: Strength): string {
   return strength.kind === 'level' ? levelTexts[strength.level] : String(strength.count);
 }
@@ -80,7 +77,7 @@ type WireStrength =
   | { readonly $case: 'replicas'; readonly value: number }
   | undefined;
 
-/** How many replicas must answer. Refused when the bucket has too few. */
+/** Returns the requested consistency level or replica count. Throws if the bucket has too few replicas for it. */
 export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read' | 'write'): Strength {
   let strength: Strength;
   let field = 'options.consistency';
@@ -96,11 +93,11 @@ export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read'
   return strength;
 }
 
-/** The most levels in `ReadOptions.fallback`: as many as there are. */
+/** Equal to the number of levels that a read can use. */
 const fallbackLevelsMax = 9;
 const noFallback: readonly ConsistencyLevel[] = [];
 
-/** The weaker levels that a read accepts. No level may need more replicas than the one before it. */
+/** Returns the fallback levels of a read. No level may require more replicas than the one before it. */
 export function fallbackOf(
   wire: readonly WireLevel[],
   strength: Strength,
@@ -114,12 +111,13 @@ export function fallbackOf(
   let before = responsesOf(strength, bucket, field);
   return wire.map((value, index) => {
     const level = levelOf(value, field);
-    if (level === undefined) throw invalid(field, `[${index}] is UNSPECIFIED: name a level`);
+    if (level === undefined)
+      throw invalid(field, `entry ${index} is UNSPECIFIED; specify a consistency level`);
     const responses = responsesOf(strengthOfLevel[level], bucket, field);
     if (responses > before) {
       throw invalid(
         field,
-        `[${index}] needs ${responses} replicas, more than the ${before} of the level before it: list weaker levels only`,
+        `entry ${index} requires ${responses} replicas, but the previous level requires only ${before}; list the levels from strongest to weakest`,
       );
     }
     before = responses;
@@ -133,7 +131,7 @@ function responsesOf(strength: Strength, bucket: Bucket, field: string): number 
   return requirement.responses;
 }
 
-// ---- how a write is stored -----------------------------------------------------------------
+// ---- durability and handoff ----------------------------------------------------------------
 
 export const durabilities: Readonly<Record<Durability, WireDurability>> = {
   buffered: WireDurability.DURABILITY_BUFFERED,
@@ -142,7 +140,7 @@ export const durabilities: Readonly<Record<Durability, WireDurability>> = {
 };
 
 export function durabilityOf(wire: WireDurability, bucket: Bucket): Durability {
-  return choiceOf(durabilities, wire, 'options.durability', 'durability') ?? bucket.durability;
+  return choiceOf(durabilities, wire, 'options.durability', 'durability mode') ?? bucket.durability;
 }
 
 export const handoffs: Readonly<Record<Handoff, WireHandoff>> = {
@@ -151,17 +149,17 @@ export const handoffs: Readonly<Record<Handoff, WireHandoff>> = {
 };
 
 export function handoffOf(wire: WireHandoff, bucket: Bucket): Handoff {
-  return choiceOf(handoffs, wire, 'options.handoff', 'hand-off') ?? bucket.handoff;
+  return choiceOf(handoffs, wire, 'options.handoff', 'handoff mode') ?? bucket.handoff;
 }
 
-// ---- what a write supersedes ---------------------------------------------------------------
+// ---- causality -----------------------------------------------------------------------------
 
 type WireCausality =
   | { readonly $case: 'context'; readonly value: Uint8Array }
   | { readonly $case: 'blind'; readonly value: WireBlindWrite }
   | undefined;
 
-/** What a put or a delete supersedes. An empty context counts as none. */
+/** Determines which versions a put or delete supersedes. An empty context counts as no context. */
 export function causalityOf(
   wire: WireCausality,
   bucket: Bucket,
@@ -173,7 +171,7 @@ export function causalityOf(
     if (context !== undefined) return { kind: 'context', context, exact: false };
   }
   const mode =
-    wire?.$case === 'blind' ? choiceOf(blindWrites, wire.value, 'blind', 'blind write') : undefined;
+    wire?.$case === 'blind' ? choiceOf(blindWrites, wire.value, 'blind', 'blind write mode') : undefined;
   return { kind: 'blind', mode: mode ?? bucket.blindWrite };
 }
 
@@ -183,9 +181,9 @@ export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
   reject: WireBlindWrite.BLIND_WRITE_REJECT,
 };
 
-// ---- when a value expires ------------------------------------------------------------------
+// ---- expiration ----------------------------------------------------------------------------
 
-/** The longest lifetime of a value that expires: 100 years of 365.25 days, in microseconds. */
+/** The maximum TTL: 100 years of 365.25 days, in microseconds. */
 export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 
 export type WireExpiry =
@@ -194,7 +192,7 @@ export type WireExpiry =
   | { readonly $case: 'keepExpiry' | 'never'; readonly value: boolean }
   | undefined;
 
-/** When the value expires. A span is counted from `nowMicros`, once, so that all replicas store the same time. */
+/** Converts a TTL to an absolute time once, using `nowMicros`, so that all replicas store the same expiration time. */
 export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): Expiry {
   if (wire === undefined) {
     if (bucket.ttlMs === undefined) return { kind: 'never' };
@@ -203,39 +201,44 @@ export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): E
   switch (wire.$case) {
     case 'ttl': {
       const micros = microsOfDuration(wire.value, 'ttl');
-      if (!(micros > 0)) throw invalid('ttl', 'must be more than zero');
-      if (micros > ttlMicrosMax) throw invalid('ttl', 'is more than 100 years; leave it out for "never"');
+      if (!(micros > 0)) throw invalid('ttl', 'must be greater than zero');
+      if (micros > ttlMicrosMax)
+        throw invalid('ttl', 'must be at most 100 years; set "never" for a value that does not expire');
       return { kind: 'at', micros: nowMicros + micros };
     }
     case 'expireTime': {
       const micros = microsOfTimestamp(wire.value, 'expire_time');
-      if (!(micros >= 0)) throw invalid('expire_time', 'lies before 1970');
+      if (!(micros >= 0)) throw invalid('expire_time', 'must not be before 1970');
       if (micros > nowMicros + ttlMicrosMax) {
-        throw invalid('expire_time', 'lies more than 100 years ahead; leave it out for "never"');
+        throw invalid(
+          'expire_time',
+          'must be at most 100 years in the future; set "never" for a value that does not expire',
+        );
       }
       return { kind: 'at', micros };
     }
     case 'keepExpiry':
-      if (!wire.value) throw invalid('keep_expiry', 'must be true when set; leave it out instead');
+      if (!wire.value)
+        throw invalid('keep_expiry', 'must be true if set; omit the field instead of setting it to false');
       return { kind: 'keep' };
     case 'never':
-      if (!wire.value) throw invalid('never', 'must be true when set; leave it out instead');
+      if (!wire.value)
+        throw invalid('never', 'must be true if set; omit the field instead of setting it to false');
       return { kind: 'never' };
   }
 }
 
-// ---- request ids ---------------------------------------------------------------------------
+// ---- request IDs ---------------------------------------------------------------------------
 
-/** The exact length of a request id, in bytes. */
 export const requestIdBytes = 16;
 
-/** The id to store with a write. An empty one gives `undefined`. */
+/** Validates a request ID. Returns `undefined` if it is empty. */
 export function requestIdOf(id: Uint8Array | undefined, field: string): Uint8Array | undefined {
   if (id === undefined || id.length === 0) return undefined;
   if (id.length !== requestIdBytes) {
-    throw invalid(field, `has ${grouped(id.length)} bytes; it must have exactly ${requestIdBytes}`);
+    throw invalid(field, `must be exactly ${requestIdBytes} bytes long, got ${grouped(id.length)}`);
   }
-  // A copy, because the request's bytes are a view of a whole frame. Not `slice`: a Buffer's is another view.
+  // Copy the bytes, because they are a view into the whole frame. `slice` on a Buffer would return another view.
   return new Uint8Array(id);
 }
 
@@ -251,7 +254,10 @@ export function choiceOf<Name extends string>(
   throw unknownChoice(field, what);
 }
 
-/** A value of an enum that is not in this server's proto files. */
+/** Returns the error for an enum value that is not in this server's proto files. */
 function unknownChoice(field: string, what: string): OperationError {
-  return invalid(field, `is no ${what} that this server knows: see the proto file`);
+  return invalid(
+    field,
+    `is not a ${what} that this server supports; see the proto file for the valid values`,
+  );
 }

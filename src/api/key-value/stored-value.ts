@@ -1,15 +1,13 @@
-/** Values of clients: their limits, and how they are stored. */
-
 import type { LimitConfig } from '../../config/config.ts';
 import { ByteWriter, varintLength } from '../../core/binary.ts';
 import { tooLarge } from '../../core/coordinator/failure.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage, finish, takeWriter } from '../../grpc-server/encode-message.ts';
 
-/** Longest `Value.content_type`, in bytes of UTF-8. */
+/** The maximum length of `Value.content_type` in UTF-8 bytes. */
 const contentTypeBytesMax = 255;
 
-/** `valueBytesMax`: the bucket's own limit. `field`: where the request has the value. */
+/** Checks a value's size limits. `valueBytesMax` is the bucket's limit, and `field` is the value's path in the request. */
 export function checkValue(
   { data, contentType, metadata }: Value,
   valueBytesMax: number,
@@ -27,7 +25,7 @@ function utf8Length(text: string): number {
   return text.length === 0 ? 0 : Buffer.byteLength(text, 'utf8');
 }
 
-/** The stored form of a value: its message, with the metadata sorted by name, so that equal values are equal bytes. */
+/** Encodes a value for storage. Metadata is sorted by name so that equal values have identical bytes. */
 export function encodeValue(value: Value): Uint8Array {
   const names = Object.keys(value.metadata);
   if (names.length === 0 && value.contentType === '') return encodeData(value.data);
@@ -57,7 +55,7 @@ function encodeData(data: Uint8Array): Uint8Array {
   return writer.bytes;
 }
 
-/** Compares by UTF-16 code unit, which gives the same result on every machine, whatever its locale. */
+/** Compares by UTF-16 code unit, so the result does not depend on the locale. */
 function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -43,7 +43,7 @@ test('touch changes the expiry and nothing else', async () => {
   expect((await keyValue.touch({ key, expiry: ttl })).applied).toBe(false);
 });
 
-test('touch reads again when the key moves under it, and gives up with a stale context', async () => {
+test('touch rereads a key that changes concurrently, but fails with a stale context', async () => {
   const { keyValue } = clients;
   const put = await keyValue.put({ key, value: text('old') });
   let moves = 2;
@@ -76,7 +76,7 @@ test('touch reads again when the key moves under it, and gives up with a stale c
   expect(failure).toMatchObject({ code: 9, detail: { reason: 6, writeOutcome: 1 } });
 });
 
-test('several siblings cannot be touched', async () => {
+test('touch rejects a key with siblings', async () => {
   await clients.keyValue.put({ key, value: text('a'), causality: addSibling });
   await clients.keyValue.put({ key, value: text('b'), causality: addSibling });
   const failure = await failureOf((options) =>
@@ -86,7 +86,7 @@ test('several siblings cannot be touched', async () => {
   expect(failure.detail?.context).toEqual((await clients.keyValue.get({ key })).context);
 });
 
-test('a touch that is repeated counts once, whatever the key holds by then', async () => {
+test('a retried touch is applied once, even if the key has changed', async () => {
   const { keyValue } = clients;
   const options = { requestId: randomBytes(16) };
   const touch = () =>
@@ -95,7 +95,7 @@ test('a touch that is repeated counts once, whatever the key holds by then', asy
   expect(await touch()).toMatchObject({ applied: true, report: { replayed: false } });
   const { dot } = await keyValue.getWriteOutcome({ key, requestId: options.requestId });
   await keyValue.put({ key, value: text('y') });
-  // A replica remembers a write for longer than it holds its version.
+  // A replica remembers a request ID for longer than it keeps the version.
   const written = { replica: replicaId(1), epoch: 1, counter: Number(dot?.counter) };
   port.coordination.findWrite = async () => ({ kind: 'applied', dot: written });
   expect(await touch()).toMatchObject({ applied: true, report: { replayed: true } });
@@ -109,11 +109,11 @@ test('a touch that is repeated counts once, whatever the key holds by then', asy
   expect(await touch()).toMatchObject({ applied: true, report: { replayed: true } });
 });
 
-test('a touch is passed on whole', async () => {
+test('forwards a touch as a single operation', async () => {
   const other = await startClientPort();
   const { keyValue } = clients;
   await keyValue.put({ key, value: text('x') });
-  // Both hold the record, as replicas would.
+  // Give both nodes the record, as if they were replicas.
   for (const [name, record] of port.coordination.records) other.coordination.records.set(name, record);
   port.coordination.forward = (operation) =>
     other.keyValue.executeOperation(operation.encodeForwarded(), 1000, 1);

@@ -1,9 +1,7 @@
 /**
- * Touch: changes when the value of a key expires.
- *
- * A touch reads the key and writes the same value with the new expiry, on condition that the key still holds what was read. When
- * another write comes between, the touch does both again. A retry of a touch is recognised before the key is read, because by then
- * the key may hold another value.
+ * Touch changes a value's expiration time. It reads the key, then rewrites the value on the condition that the key has not changed.
+ * If another write intervenes, it starts over. A retried touch is detected before the read, because the key may hold a different
+ * value by then.
  */
 
 import type { ReadOperation, WriteOperation, WriteResult } from '../../coordinator/operation.ts';
@@ -26,10 +24,10 @@ import { expiryOf, requestIdOf } from './request-options.ts';
 import { readAfterFound } from './write-outcome.ts';
 import { writeReportMessage } from './write-response.ts';
 
-/** A touch reads the key at most this often while other clients write it. */
+/** The maximum number of attempts when other clients keep writing the key. */
 const attemptsMax = 5;
 
-/** Takes the place of the intent until the value has been read. */
+/** A placeholder intent, used until the value has been read. */
 const notYetRead: WriteIntent = {
   value: undefined,
   causality: { kind: 'blind', mode: 'reject' },
@@ -37,10 +35,7 @@ const notYetRead: WriteIntent = {
   requestId: undefined,
 };
 
-/**
- * How a touch changes a value that merges by itself. Concurrent changes by others are kept, so nothing has to be read and written
- * again.
- */
+/** The update that touches a CRDT. It preserves concurrent changes, so the value need not be rewritten. */
 const noChanges: Omit<UpdateIntent, 'expiresAt' | 'requestId'> = {
   changes: [],
   context: undefined,
@@ -59,7 +54,7 @@ export const touch: ClientOperation<'touch'> = {
     const { options } = request;
     const key = run.key(request.key);
     const { bucket, recordKey } = key;
-    if (request.expiry === undefined) throw invalid('expiry', 'is required: ttl, expire_time or never');
+    if (request.expiry === undefined) throw invalid('expiry', 'is required; set ttl, expire_time or never');
     const expiry = expiryOf(request.expiry, bucket, env.clock.wallMicros());
     if (bucket.conflictPolicy === 'linearizable') return await touchLinearizable(request, key, run);
     const context = tokens.decode(request.context, recordKey, 'context');
@@ -74,7 +69,7 @@ export const touch: ClientOperation<'touch'> = {
       recordKey,
       strength: readStrength(write.strength, bucket),
       fallback: [],
-      // What is touched must include all that the caller has seen.
+      // The touched value must include every write that the caller has seen.
       minContext: context,
       deadlineMs: write.deadlineMs,
     };
@@ -87,7 +82,7 @@ export const touch: ClientOperation<'touch'> = {
       }
       if (state.kind === 'conflict') {
         const count = state.versions.length + (state.state === undefined ? 0 : 1);
-        const problem = `the key holds ${count} concurrent versions, and only one can be touched`;
+        const problem = `the key has ${count} concurrent versions, and Touch requires a single version`;
         throw new OperationError({ kind: 'conflict', record, problem });
       }
       const intent: ClientIntent =
@@ -104,7 +99,7 @@ export const touch: ClientOperation<'touch'> = {
         result = await coordination.write({ ...write, intent });
       } catch (error) {
         const moved = error instanceof OperationError && error.failure.kind === 'conflict';
-        // A caller that gave a context asked to be refused when the key has changed since.
+        // A caller that passed a context expects a conflict error if the key has changed.
         if (!moved || context !== undefined || attempt === attemptsMax) throw error;
         continue;
       }
@@ -118,7 +113,7 @@ export const touch: ClientOperation<'touch'> = {
   },
 };
 
-/** The answer to a touch whose request id a replica knows already. `undefined`: none does. */
+/** Returns the response to a retried touch, or `undefined` if no replica has seen its request ID. */
 async function replayedTouch(
   { bucket, recordKey, strength, deadlineMs }: WriteOperation,
   requestId: Uint8Array,
@@ -132,19 +127,19 @@ async function replayedTouch(
     strength: readStrength(strength, bucket),
     fallback: [],
     minContext: undefined,
-    // If a replica does not answer, there must be time left for the touch itself.
+    // Leave time for the touch itself in case a replica does not respond.
     deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
   };
   const found = await coordination.findWrite(read, requestId);
   if (found.kind === 'not-seen') return undefined;
-  // The read also repairs: it copies what the first attempt left on one replica to the others.
+  // The read also triggers read repair, which spreads a first attempt that reached only one replica.
   const current = await readAfterFound(coordination, { ...read, deadlineMs });
   const latest = contextOf(current?.record).writtenAt;
   metrics.replayedWrites.add();
   return {
     applied: true,
     context: tokens.encode(contextAfterWrite(context ?? emptyContext, found.dot, latest), recordKey),
-    // We know that one replica has the write. We don't know which level the first attempt reached.
+    // One replica is known to have the write. The level that the first attempt reached is unknown.
     report: {
       achieved: 0,
       acked: 1,
@@ -157,7 +152,7 @@ async function replayedTouch(
   };
 }
 
-/** A touch writes the value that it has read, so it reads from a quorum at least. */
+/** A touch rewrites the value that it reads, so it must read from at least a quorum. */
 function readStrength(write: Strength, bucket: Bucket): Strength {
   const n = bucket.replication;
   const needed = responsesNeeded(write, n, 'write');

@@ -1,7 +1,4 @@
-/**
- * Checks the changes that a client asks for and translates them for the store. Functions throw OperationError, which names the
- * field.
- */
+/** Validates and converts the changes of an update. These functions throw an OperationError that names the field. */
 
 import type { LimitConfig } from '../../config/config.ts';
 import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
@@ -17,7 +14,6 @@ import type {
 } from '../../gen/kindred/v1/kv.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
-/** The most changes in one update. */
 const changesMax = 100;
 const namesMax = 8;
 const nameBytesMax = 255;
@@ -33,7 +29,7 @@ export function changesOf(
   return changes.map((change, index) => changeOf(change, `changes[${index}]`, bucket, limits));
 }
 
-/** The same for a linearizable bucket, where counters take running totals, too. */
+/** Like `changesOf`, but also accepts running totals, which only linearizable buckets support. */
 export function linearizableChangesOf(
   changes: readonly WireChange[],
   bucket: Pick<Bucket, 'valueBytesMax'>,
@@ -48,24 +44,27 @@ export function linearizableChangesOf(
 }
 
 function checkCount(changes: readonly WireChange[]): void {
-  if (changes.length === 0) throw invalid('changes', `is empty; give 1 to ${changesMax} changes`);
+  if (changes.length === 0) throw invalid('changes', `must not be empty; provide 1 to ${changesMax} changes`);
   if (changes.length > changesMax) throw tooLarge('changes', changes.length, changesMax, 'items');
 }
 
 function totalOf({ writerId, sequence, total }: RunningTotal, field: string): Omit<TotalChange, 'path'> {
   const isFirst = writerId.length === 0;
   if (!isFirst && writerId.length !== writerIdBytes)
-    throw invalid(`${field}.writer_id`, 'is none that an answer had: send back UpdateResponse.writer_id');
+    throw invalid(
+      `${field}.writer_id`,
+      'is not a valid writer ID; pass the value of UpdateResponse.writer_id unchanged',
+    );
   if (isFirst !== (sequence === 0) || (isFirst && total !== '0'))
     throw invalid(
       `${field}.sequence`,
-      'counts calls from 1; only a call without a writer_id has none, and it adds nothing',
+      'must be at least 1 when writer_id is set; without a writer_id, both sequence and total must be 0',
     );
   const writer = isFirst ? 0 : Number(Buffer.from(writerId).readBigUInt64BE());
   return { type: 'runningTotal', writer, sequence, total: BigInt(total) };
 }
 
-/** `stamp`: see `TotalChange.writer`. */
+/** For `stamp`, see `TotalChange.writer`. */
 export function writerIdOf(stamp: number): Uint8Array {
   const id = Buffer.alloc(writerIdBytes);
   id.writeBigUInt64BE(BigInt(stamp));
@@ -79,7 +78,7 @@ function changeOf(
   limits: Pick<LimitConfig, 'metadataBytesMax'>,
 ): Change {
   const path = pathOf(names, `${field}.path`);
-  if (change === undefined) throw invalid(field, 'has no change: see the proto file for what there is');
+  if (change === undefined) throw invalid(field, 'must specify a change, such as count, set or assign');
   switch (change.$case) {
     case 'count':
     case 'countUp':
@@ -99,12 +98,16 @@ function changeOf(
     case 'runningTotal':
       throw invalid(
         `${field}.running_total`,
-        'is for buckets with conflict_policy linearizable: use `count` here, with a request_id',
+        'requires a bucket with conflict_policy linearizable; in this bucket, use `count` with a request_id',
       );
     case 'remove':
-      if (!change.value) throw invalid(`${field}.remove`, 'must be true when set; leave it out instead');
+      if (!change.value)
+        throw invalid(
+          `${field}.remove`,
+          'must be true if set; omit the field instead of setting it to false',
+        );
       if (path.length === 0)
-        throw invalid(`${field}.path`, 'is required to remove a field; Delete removes the key');
+        throw invalid(`${field}.path`, 'is required to remove a field; to remove the whole key, use Delete');
       return { path, type: 'remove' };
   }
 }
@@ -114,7 +117,10 @@ function pathOf(names: readonly string[], field: string): Path {
   return names.map((name, depth) => {
     const bytes = new TextEncoder().encode(name);
     if (bytes.length === 0)
-      throw invalid(`${field}[${depth}]`, `is empty; a name has 1 to ${nameBytesMax} bytes`);
+      throw invalid(
+        `${field}[${depth}]`,
+        `must not be empty; a field name is 1 to ${nameBytesMax} bytes long`,
+      );
     if (bytes.length > nameBytesMax) throw tooLarge(`${field}[${depth}]`, bytes.length, nameBytesMax);
     return bytes;
   });
@@ -128,9 +134,12 @@ function membersOf(members: readonly Uint8Array[], field: string): readonly Uint
   return members.map((member, index) => {
     const { length } = member;
     if (length === 0)
-      throw invalid(`${field}[${index}]`, `is empty; a member has 1 to ${grouped(memberBytesMax)} bytes`);
+      throw invalid(
+        `${field}[${index}]`,
+        `must not be empty; a set member is 1 to ${grouped(memberBytesMax)} bytes long`,
+      );
     if (length > memberBytesMax) throw tooLarge(`${field}[${index}]`, length, memberBytesMax);
-    // A copy, because the request's bytes are a view of a whole frame.
+    // Copy the bytes, because they are a view into the whole frame.
     return new Uint8Array(member);
   });
 }

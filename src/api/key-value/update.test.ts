@@ -28,7 +28,7 @@ const bytes = (...words: string[]): Buffer[] => words.map((word) => Buffer.from(
 const change = (action: Action, ...path: string[]): Change => ({ path, change: action });
 const count = (value: string, ...path: string[]): Change => change({ $case: 'count', value }, ...path);
 
-test('an update answers the new value, and get shows the same', async () => {
+test('an update returns the new value, and Get returns the same value', async () => {
   const { keyValue } = clients;
   const changes = [
     count('3', 'pages', 'home'),
@@ -68,7 +68,7 @@ test('an update answers the new value, and get shows the same', async () => {
   });
 });
 
-test('delete, touch and put meet a value that merges by itself', async () => {
+test('delete, touch and put on a CRDT value', async () => {
   const { keyValue } = clients;
   await keyValue.update({ key, changes: [count('3')], ttl: { seconds: 60, nanos: 0 } });
   expect((await keyValue.get({ key })).versions[0]?.expireTime).toBeDefined();
@@ -90,7 +90,7 @@ test('delete, touch and put meet a value that merges by itself', async () => {
   expect(update).toMatchObject({ code: 9, detail: { reason: 8 } });
 });
 
-test('a retry counts once, and an id is for one update', async () => {
+test('a retry is applied once, and a request ID cannot be reused for another update', async () => {
   const { keyValue } = clients;
   const options = { requestId: Buffer.alloc(16, 1), retry: true };
   expect((await keyValue.update({ key, changes: [count('1')], options })).value?.count).toBe('1');
@@ -100,7 +100,7 @@ test('a retry counts once, and an id is for one update', async () => {
   expect(other).toMatchObject({ code: 3, detail: { reason: 9, field: 'options.request_id' } });
 });
 
-test('updates travel in batches and pipelines', async () => {
+test('updates work in batches and pipelines', async () => {
   const { keyValue } = clients;
   const op = { $case: 'update' as const, value: { key, changes: [count('1')] } };
   const mutations = [{ op }, { op }];
@@ -137,21 +137,18 @@ test.each([
   ],
   ['changes[0].remove', [change({ $case: 'remove', value: false }, 'a')], undefined, undefined],
   ['changes[0]', [{ path: [], change: undefined }], undefined, undefined],
-] as const)(
-  'refuses %s beyond its limits, and takes it within them',
-  async (field, wrong, tooLarge, right) => {
-    const { keyValue } = clients;
-    const send = (changes: readonly object[]) =>
-      failureOf((call) => keyValue.update({ key, changes: changes as Change[] }, call));
-    if (wrong !== undefined)
-      expect(await send(wrong)).toMatchObject({ code: 3, detail: { reason: 21, field } });
-    if (tooLarge !== undefined)
-      expect(await send(tooLarge)).toMatchObject({ code: 3, detail: { reason: 10, field } });
-    if (right !== undefined) await keyValue.update({ key, changes: right as unknown as Change[] });
-  },
-);
+] as const)('enforces the limits on %s', async (field, wrong, tooLarge, right) => {
+  const { keyValue } = clients;
+  const send = (changes: readonly object[]) =>
+    failureOf((call) => keyValue.update({ key, changes: changes as Change[] }, call));
+  if (wrong !== undefined)
+    expect(await send(wrong)).toMatchObject({ code: 3, detail: { reason: 21, field } });
+  if (tooLarge !== undefined)
+    expect(await send(tooLarge)).toMatchObject({ code: 3, detail: { reason: 10, field } });
+  if (right !== undefined) await keyValue.update({ key, changes: right as unknown as Change[] });
+});
 
-test('a value beyond the bound on members is refused as a resource', async () => {
+test('exceeding the member limit is a resource error', async () => {
   const set = (...add: string[]): Change =>
     change({ $case: 'set', value: { add: bytes(...add), remove: [] } });
   await clients.keyValue.update({ key, changes: [set(...'abcdefghijklmnopqrs')] });
@@ -159,7 +156,7 @@ test('a value beyond the bound on members is refused as a resource', async () =>
   expect(failure).toMatchObject({ code: 8, detail: { reason: 10, field: 'record' } });
 });
 
-test('a value of more than 64 KiB is left out of the answer', async () => {
+test('omits a value larger than 64 KiB from the response', async () => {
   const assign = (length: number): Change =>
     change({ $case: 'assign', value: { data: Buffer.alloc(length), contentType: '', metadata: {} } });
   expect((await clients.keyValue.update({ key, changes: [assign(65_000)] })).value?.assign?.data.length).toBe(

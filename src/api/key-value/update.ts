@@ -1,5 +1,3 @@
-/** Update: changes a value that merges by itself. */
-
 import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type Change, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
@@ -62,7 +60,7 @@ export const update: ClientOperation<'update'> = {
   },
 };
 
-/** A retry must ask for the same changes. */
+/** Returns a checksum of the changes, used to verify that a retry matches the original request. */
 function fingerprintOf({ changes }: UpdateRequest): number {
   const body = {
     key: undefined,
@@ -74,7 +72,7 @@ function fingerprintOf({ changes }: UpdateRequest): number {
   return crc32(encodeMessage(UpdateRequest, body));
 }
 
-/** The metadata of a value has no order, and some clients send it in another one each time. */
+/** Metadata is unordered, and some clients send it in a different order on each attempt. */
 function withSortedMetadata({ path, change }: Change): Change {
   if (change?.$case !== 'assign') return { path, change };
   const entries = Object.entries(change.value.metadata).sort(([a], [b]) => (a < b ? -1 : 1));

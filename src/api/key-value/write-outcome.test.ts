@@ -24,7 +24,7 @@ afterEach(async () => {
   await port.stop();
 });
 
-test('a request id makes a retry count once, and its outcome can be asked', async () => {
+test('a request ID deduplicates a retry and lets the client look up the outcome', async () => {
   const { keyValue } = clients;
   const requestId = randomBytes(16);
   const request = { key, value: text('x'), options: { requestId } };
@@ -38,7 +38,7 @@ test('a request id makes a retry count once, and its outcome can be asked', asyn
   expect(failure).toMatchObject({ code: 3, detail: { reason: 9, field: 'options.request_id' } });
 });
 
-test('the outcome of a write has a context: of what is held, and of the write at least', async () => {
+test('the context of an outcome covers the stored record and the write itself', async () => {
   const { keyValue } = clients;
   await keyValue.put({ key, value: text('x') });
   const unseen = await keyValue.getWriteOutcome({ key, requestId: randomBytes(16) });
@@ -61,7 +61,7 @@ test('the outcome of a write has a context: of what is held, and of the write at
   expect(alone.context.length).toBeGreaterThan(0);
 });
 
-test('an update that arrives while its outcome is asked is found', async () => {
+test('finds an update that arrives during the lookup', async () => {
   const { keyValue } = clients;
   const requestId = randomBytes(16);
   const changes = [{ path: [], change: { $case: 'count' as const, value: '1' } }];

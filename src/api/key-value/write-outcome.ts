@@ -1,4 +1,4 @@
-/** GetWriteOutcome: tells what became of a write if its answer was lost. The client names the write by its request id. */
+/** GetWriteOutcome looks up a write by request ID, so that a client can recover from a lost response. */
 
 import type { Coordination, ReadOperation, ReadResult } from '../../coordinator/operation.ts';
 import type { Dot } from '../../core/causality/clocks.ts';
@@ -18,13 +18,13 @@ import { requestIdOf } from './request-options.ts';
 export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
   name: 'getWriteOutcome',
   kind: 'read',
-  // A client that may write is not always allowed to read.
+  // A client with write permission may not have read permission.
   verb: 'any',
   async execute(request, run) {
     const { coordination, tokens } = run.node;
     const requestId = requestIdOf(request.requestId, 'request_id');
     if (requestId === undefined) {
-      throw invalid('request_id', 'is required: the 16 bytes that the write carried');
+      throw invalid('request_id', 'is required; pass the 16-byte request ID that was sent with the write');
     }
     const key = run.key(request.key);
     if (key.bucket.conflictPolicy === 'linearizable')
@@ -40,7 +40,7 @@ export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
       context = contextAfterWrite(held, dot, held.writtenAt);
     } else {
       const { record } = await coordination.read(read);
-      // The write may have arrived since the replicas were asked.
+      // The write may have arrived after the lookup above.
       dot = record && (versionOfRequest(record, requestId)?.dot ?? updateOfRequest(record.state, requestId));
       context = contextOf(record);
     }
@@ -55,7 +55,7 @@ export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
   },
 };
 
-/** What the key holds. `undefined`: the read failed. The client should still learn that the write was found. */
+/** Reads the key, but returns `undefined` on failure so that the client still learns that its write was found. */
 export async function readAfterFound(
   coordination: Coordination,
   read: ReadOperation,

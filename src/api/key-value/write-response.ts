@@ -1,5 +1,3 @@
-/** What the answers to all writes say: how far the write has come, and where. */
-
 import type { WriteReport, WriteResult } from '../../coordinator/operation.ts';
 import type { PutResponse } from '../../gen/kindred/v1/kv.ts';
 import type { OperationDependencies } from './operation.ts';
@@ -7,7 +5,7 @@ import { achievedMessage } from './request-options.ts';
 
 type Written = Extract<WriteResult, { readonly kind: 'written' }>;
 
-/** The answer to a put or a delete that this node coordinated. Counts a write that was known already. */
+/** Builds the response to a put or delete that this node coordinated, and counts replayed writes. */
 export function writeResponse(
   { context, dot, report, versionsHeld }: Written,
   recordKey: Uint8Array,

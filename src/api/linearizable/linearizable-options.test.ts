@@ -1,4 +1,4 @@
-/** What requests for linearizable keys may not choose, and conditions anywhere else. */
+/** Tests options that linearizable buckets reject, and conditions in other buckets. */
 
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import {
@@ -61,7 +61,7 @@ const ofData = (length: number) => ({ test: { $case: 'data', value: Buffer.alloc
 const blind = (mode: BlindWrite) => ({ $case: 'blind', value: mode }) as const;
 
 test.each<[string, Put, string, string?]>([
-  ['a condition elsewhere', { key: { key: key.key }, condition: absent }, 'condition'],
+  ['a condition in another kind of bucket', { key: { key: key.key }, condition: absent }, 'condition'],
   ['a condition without a test', { key, condition: {} }, 'condition'],
   ['absent: false', { key, condition: { test: { $case: 'absent', value: false } } }, 'condition.absent'],
   ['data longer than any value', { key, condition: ofData(11) }, 'condition.data', 'TOO_LARGE'],
@@ -79,14 +79,14 @@ test.each<[string, Put, string, string?]>([
     },
     'options.consistency',
   ],
+  ['a replica count', { key, options: { strength: { $case: 'replicas', value: 1 } } }, 'options.replicas'],
   [
-    'a number of replicas',
-    { key, options: { strength: { $case: 'replicas', value: 1 } } },
-    'options.replicas',
+    'weaker durability',
+    { key, options: { durability: Durability.DURABILITY_BUFFERED } },
+    'options.durability',
   ],
-  ['less durability', { key, options: { durability: Durability.DURABILITY_BUFFERED } }, 'options.durability'],
   ['stand-ins', { key, options: { handoff: Handoff.HANDOFF_SLOPPY } }, 'options.handoff'],
-])('%s is refused, and the field is named', async (_, request, field, reason = 'INVALID_REQUEST') => {
+])('rejects %s and names the field', async (_, request, field, reason = 'INVALID_REQUEST') => {
   const count = asked.length;
   const failure = await failureOf((call) => clients.keyValue.put({ value, ...request }, call));
   expect([failure.code, reasonText(failure.detail?.reason ?? 0), failure.detail?.field]).toEqual([
@@ -97,19 +97,19 @@ test.each<[string, Put, string, string?]>([
   expect(asked).toHaveLength(count);
 });
 
-test('a false condition is an answer, with the revision of what is there', async () => {
+test('a failed condition returns the current revision instead of an error', async () => {
   const response = await clients.keyValue.put({ key, value, condition: ofData(10), returnCurrent: true });
   expect(response).toMatchObject({ applied: false, revision: 7, current: { state: 3, revision: 7 } });
 });
 
-test('REJECT, too, is a condition, and an error when it is false', async () => {
+test('blind REJECT acts as a condition that fails with an error', async () => {
   const causality = blind(BlindWrite.BLIND_WRITE_REJECT);
   const failure = await failureOf((call) => clients.keyValue.put({ key, value, causality }, call));
   expect(asked.at(-1)?.condition).toEqual({ kind: 'absent' });
   expect(reasonText(failure.detail?.reason ?? 0)).toBe('KEY_EXISTS');
 });
 
-test('who may write, but not read, is not told what the key holds', async () => {
+test('a write-only caller cannot see the current value', async () => {
   mayRead = false;
   onTestFinished(() => {
     mayRead = true;

@@ -1,4 +1,4 @@
-/** Options of requests for linearizable keys, translated for core/linearizable. Functions throw OperationError. */
+/** Converts request options for core/linearizable. These functions throw OperationError. */
 
 import { equalBytes } from '../../core/bytes.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
@@ -23,12 +23,12 @@ import {
 import type { NamedKey } from '../key-value/named-key.ts';
 import { expiryOf, requestIdOf, type WireExpiry } from '../key-value/request-options.ts';
 
-/** Conditions are exact. Other buckets could only check one replica. */
+/** Conditions must be exact, and other buckets could check them against only one replica. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {
   if (condition === undefined) return;
   throw invalid(
     'condition',
-    'is for buckets with conflict_policy linearizable: create one, or use a context',
+    'requires a bucket with conflict_policy linearizable; create such a bucket, or use a context instead',
   );
 }
 
@@ -40,8 +40,8 @@ export function checkReadOptions(
   if (options === undefined) return;
   checkStrength(options.strength);
   if (options.fallback.length > 0)
-    throw invalid('options.fallback', 'must be empty: a linearizable bucket has no weaker level');
-  // Every answer already includes everything that anybody was told before.
+    throw invalid('options.fallback', 'must be empty because a linearizable bucket has no weaker level');
+  // Only validate the context. A linearizable read already reflects every earlier response.
   tokens.decode(options.minContext, recordKey, 'options.min_context');
 }
 
@@ -50,14 +50,12 @@ function checkWriteOptions(options: WriteOptions | undefined): void {
   const { strength, durability, handoff } = options;
   checkStrength(strength);
   if (durability !== Durability.DURABILITY_UNSPECIFIED && durability !== Durability.DURABILITY_SYNC_QUORUM)
-    throw invalid('options.durability', 'must be SYNC_QUORUM in a linearizable bucket: leave it out');
+    throw invalid('options.durability', 'must be SYNC_QUORUM or unset in a linearizable bucket');
   if (handoff !== Handoff.HANDOFF_UNSPECIFIED && handoff !== Handoff.HANDOFF_STRICT)
-    throw invalid('options.handoff', 'must be STRICT in a linearizable bucket: leave it out');
+    throw invalid('options.handoff', 'must be STRICT or unset in a linearizable bucket');
 }
 
-/**
- * Everything here needs a quorum anyway. Client libraries ask for a quorum when they read before an update, whatever the bucket.
- */
+/** QUORUM is accepted because client libraries use it for read-modify-write in any bucket, and it is always met here. */
 const levels: ReadonlySet<ConsistencyLevel> = new Set([
   ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED,
   ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
@@ -67,13 +65,15 @@ const levels: ReadonlySet<ConsistencyLevel> = new Set([
 function checkStrength(strength: ReadOptions['strength']): void {
   if (strength === undefined || (strength.$case === 'consistency' && levels.has(strength.value))) return;
   const field = strength.$case === 'replicas' ? 'options.replicas' : 'options.consistency';
-  throw invalid(field, 'must be LINEARIZABLE in a linearizable bucket: leave it out');
+  throw invalid(
+    field,
+    'is not supported with this value in a linearizable bucket; omit it or use the LINEARIZABLE level',
+  );
 }
 
-/** What a write asks for besides its change. */
 export interface WriteChoices {
   readonly condition: Condition | undefined;
-  /** Where the condition comes from. This decides which error a client gets when the condition is false. */
+  /** The source of the condition, which determines the error that the client gets if the condition fails. */
   readonly from: 'condition' | 'context' | 'reject' | undefined;
   readonly mark: RequestMark | undefined;
   readonly isRetry: boolean;
@@ -88,7 +88,7 @@ interface ConditionalWrite {
   readonly options: WriteOptions | undefined;
 }
 
-/** `body`: a checksum of what is written. */
+/** `body` is a checksum of the written content. */
 export function writeChoices(
   { condition, causality, options }: ConditionalWrite,
   { bucket, recordKey }: NamedKey,
@@ -111,12 +111,15 @@ export function writeChoices(
     causality?.$case === 'context' ? tokens.decode(causality.value, recordKey, 'context') : undefined;
   const blind = causality?.$case === 'blind' ? causality.value : BlindWrite.BLIND_WRITE_UNSPECIFIED;
   if (blind === BlindWrite.BLIND_WRITE_ADD_SIBLING)
-    throw invalid('blind', 'is ADD_SIBLING, and a linearizable bucket has no siblings: choose another');
+    throw invalid(
+      'blind',
+      'cannot be ADD_SIBLING because a linearizable bucket has no siblings; use OVERWRITE or REJECT',
+    );
   if (condition !== undefined) {
     if (context !== undefined || blind === BlindWrite.BLIND_WRITE_REJECT)
       throw invalid(
         'condition',
-        'stands beside a context or a REJECT, which is a condition, too: leave one out',
+        'cannot be combined with a context or with blind REJECT, which also act as conditions; use only one',
       );
     return choose(conditionOf(condition, bucket.valueBytesMax), 'condition');
   }
@@ -135,7 +138,10 @@ function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition 
     case 'absent':
     case 'present':
       if (!test.value)
-        throw invalid(`condition.${test.$case}`, 'must be true when set: leave it out instead');
+        throw invalid(
+          `condition.${test.$case}`,
+          'must be true if set; omit the field instead of setting it to false',
+        );
       return { kind: test.$case };
     case 'revision':
       return { kind: 'revision', revision: test.value };
@@ -145,7 +151,7 @@ function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition 
       return { kind: 'value', passes: (value) => hasData(value, data) };
     }
     case undefined:
-      throw invalid('condition', 'has no test: absent, present, revision or data');
+      throw invalid('condition', 'must not be empty; set absent, present, revision or data');
   }
 }
 
@@ -155,8 +161,8 @@ function hasData(value: Uint8Array, data: Uint8Array): boolean {
 }
 
 /**
- * When a new value expires. `state` is what the value replaces. `nowMicros` must be the time of the write itself, because the wall
- * clock may step while a request waits.
+ * Returns the expiration time of a value that replaces `state`. `nowMicros` must be the time of the write itself, because the wall
+ * clock can jump while a request is queued.
  */
 export function expiresAt(
   asked: WireExpiry,
@@ -175,7 +181,7 @@ export function expiresAt(
   }
 }
 
-/** A checksum of the request, which tells a retry from another request with the same id. */
+/** Returns a checksum that distinguishes a retry from a different request with the same ID. */
 export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): number {
   const start = kindSums[kind];
   return value === undefined ? start : crc32(value, start);

@@ -1,4 +1,4 @@
-/** GetWriteOutcome on a node that does not lead a key which others write all the time. */
+/** Tests GetWriteOutcome on a follower while other clients keep writing the key. */
 
 import { expect, onTestFinished, test } from 'vitest';
 import { clientsOf, failureOf, startClientPort, testBucket } from '../../../test/support/grpc/client-port.ts';
@@ -27,14 +27,14 @@ async function clientOf(execute: (operation: KeyOperation) => KeyResult) {
   return keyValue;
 }
 
-/** The leader has read the key in this revision. */
+/** Returns the leader's read at the given revision. */
 function ledRead(revision: number): KeyResult {
   const value = { ...GetResponse.decode(new Uint8Array()), revision };
   const response = { id: 0, status: undefined, result: { $case: 'get', value } } as const;
   return { kind: 'forwarded', result: encodeMessage(OperationResult, response) };
 }
 
-/** An owner shows a newer record, in which the request was applied under this stamp. */
+/** Returns an acceptor's newer record, in which the request was applied at the given version. */
 function shown(stamp: number): KeyResult {
   const mark = { id: digest64(requestId), body: 1 };
   const { requests } = withRequest(new Uint8Array(), mark, stamp, 32);
@@ -42,7 +42,7 @@ function shown(stamp: number): KeyResult {
   return { kind: 'unchanged', state, report: { acked: 2, coordinator: nodeId('n1'), layoutVersion: 1 } };
 }
 
-test('a record as new as what the leader has read tells the outcome', async () => {
+test('takes the outcome from a record that is at least as new as the read of the leader', async () => {
   const asked: (number | undefined)[] = [];
   const keyValue = await clientOf(({ seenRevision }) => {
     asked.push(seenRevision);
@@ -52,11 +52,11 @@ test('a record as new as what the leader has read tells the outcome', async () =
     outcome: 1,
     dot: { counter: 25 },
   });
-  // Revision 10 does not include the request, so the leader was asked once more.
+  // Revision 10 does not include the request, so the leader was queried again.
   expect(asked).toEqual([undefined, 10, undefined, 30]);
 });
 
-test('a touch, which keeps the revision, is certain when the owners agree', async () => {
+test('confirms a touch, which keeps the revision, once the acceptors agree', async () => {
   const asked: (boolean | undefined)[] = [];
   const keyValue = await clientOf(({ seenRevision, isRepaired }) => {
     asked.push(isRepaired);
@@ -66,7 +66,7 @@ test('a touch, which keeps the revision, is certain when the owners agree', asyn
   expect(asked).toEqual([false, false, true]);
 });
 
-test('the leader is not asked without a pause', async () => {
+test('pauses between requests to the leader', async () => {
   let asked = 0;
   const keyValue = await clientOf(() => {
     asked++;

@@ -1,5 +1,3 @@
-/** Get and GetWriteOutcome in linearizable buckets. */
-
 import { emptyContext } from '../../core/causality/record.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
@@ -30,7 +28,7 @@ import {
 import { getResponseOf } from '../key-value/read-response.ts';
 import { checkReadOptions } from './linearizable-options.ts';
 
-/** The pause before looking again for the outcome of a write while others write the key. */
+/** The delay between attempts to look up a write's outcome while other clients are writing the key. */
 const pauseMs = 5;
 
 export async function getLinearizable(
@@ -42,11 +40,10 @@ export async function getLinearizable(
   checkReadOptions(options, key.recordKey, node.tokens);
   const result = await node.keyOperations.execute(run.keyOperation(key, readRequest));
   if (result.kind === 'forwarded') return run.forwarded(result);
-  if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
+  if (result.kind === 'written') throw new Error('assertion failed: a read returned a write result');
   return stateResponse(result.state, result.report, options?.omitData ?? false, key, node);
 }
 
-/** A state of a key as a read answers it. */
 export function stateResponse(
   state: LinearizableRecord,
   { acked, coordinator, layoutVersion }: KeyReport,
@@ -63,7 +60,7 @@ export function stateResponse(
     coordinator,
     topologyEpoch: layoutVersion,
   };
-  // The leader has decided whether the value has expired. Judged by this node's clock, it might come back.
+  // The leader has already checked expiration. Checking again with the local clock could give a different result.
   const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
   return { ...getResponseOf(shownRecord(state), report, view, tokens), revision: state.revision };
 }
@@ -80,10 +77,10 @@ export async function outcomeOfLinearizable(
   const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
     ...run.keyOperation(key, readRequest),
-    // When the leader has read the key, its owners agree, and this node can read it, too.
+    // A read by the leader brings the acceptors into agreement, after which this node can read the key too.
     encodeForwarded: () => encodeOperation('get', get),
   };
-  /** The answer of the leader. It does not say which requests were applied, so a record that is at least as new must. */
+  /** The leader's response. It doesn't list the applied requests, so they must come from a record at least as new. */
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
@@ -93,7 +90,7 @@ export async function outcomeOfLinearizable(
       const { state } = result;
       const found = findRequest(state.requests, { id: digest64(requestId) });
       const isApplied = found.kind === 'applied';
-      // A majority may not hold that record yet. But what it had applied up to the leader's answer is certain.
+      // A majority may not have this record yet, but the requests that it applied up to the leader's revision are committed.
       if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
         const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
         return {
@@ -105,7 +102,7 @@ export async function outcomeOfLinearizable(
         };
       }
       led = undefined;
-      // A touch keeps the revision, so no answer of the leader shows it. But the owners can be made to agree on it.
+      // A touch keeps the revision, so the leader's response never reveals it. A repair makes the acceptors agree on it.
       isRepaired = true;
     } else if (result.kind === 'forwarded') led = decodeResult('get', result.result);
     await sleep(env.timers, pauseMs);

@@ -1,4 +1,4 @@
-/** Updates of linearizable keys, on a node that leads them. */
+/** Tests updates of linearizable keys on their leader. */
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import {
@@ -31,7 +31,7 @@ afterEach(async () => {
 const totalOf = (value: RunningTotal): Change => ({ path: [], change: { $case: 'runningTotal', value } });
 const newWriter = totalOf({ writerId: Buffer.alloc(0), sequence: 0, total: '0' });
 
-test('a running total under a context is found again when it is repeated', async () => {
+test('recognizes a retried running total that has a context', async () => {
   const { keyValue } = clients;
   const { writerId = Buffer.alloc(0), context } = await keyValue.update({ key, changes: [newWriter] });
   const changes = [totalOf({ writerId, sequence: 1, total: '5' })];
@@ -41,7 +41,7 @@ test('a running total under a context is found again when it is repeated', async
   expect((await keyValue.update({ key, changes })).value?.count).toBe('5');
 });
 
-test('an update is known again when its metadata come in another order', async () => {
+test('recognizes a retried update whose metadata is in a different order', async () => {
   const { keyValue } = clients;
   const update = (metadata: Record<string, string>, retry: boolean) => {
     const value = { data: Buffer.from('v'), contentType: '', metadata };
@@ -53,16 +53,16 @@ test('an update is known again when its metadata come in another order', async (
   await expect(update({ a: '2', b: '1' }, true)).rejects.toThrow('request id was used for another write');
 });
 
-test('updates that are agreed on together tell how many replicas have them', async () => {
+test('updates that commit together report the number of replicas that have them', async () => {
   const count: Change = { path: [], change: { $case: 'count', value: '1' } };
-  // From here on the leader knows the key, and asks nobody for it.
+  // After this update the leader has the key cached and does not read it again.
   await clients.keyValue.update({ key, changes: [count] });
   const updates = Array.from({ length: 8 }, () => clients.keyValue.update({ key, changes: [count] }));
   const acked = (await Promise.all(updates)).map(({ report }) => report?.acked ?? 0);
   expect(Math.min(...acked)).toBeGreaterThanOrEqual(2);
 });
 
-test('a record grows no larger than others may, and can still be made smaller', async () => {
+test('enforces the record size limit but still allows a record to shrink', async () => {
   const { keyValue } = clients;
   const assign = (...names: string[]): Change[] =>
     names.map((name) => ({

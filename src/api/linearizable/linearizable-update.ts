@@ -1,4 +1,4 @@
-/** Update in linearizable buckets: the leader applies the changes one after the other, so a counter is exact. */
+/** Update in linearizable buckets. The leader applies changes serially, so counters are exact. */
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
@@ -20,7 +20,6 @@ import { writerIdOf } from '../key-value/update-changes.ts';
 import { expiresAt, writeChoices } from './linearizable-options.ts';
 import { rejection, reportMessage, typeMismatch } from './linearizable-writes.ts';
 
-/** Why an update changes nothing. */
 type Rejection =
   | TotalRejection['kind']
   | 'counted-before'
@@ -57,7 +56,7 @@ export async function updateLinearizable(
     if (updated.kind !== 'updated') return undefined;
     const value = updated.content && encodeContent(updated.content);
     const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
-    // The size includes the rows of running totals, which no client sees. A larger record might not fit into a frame between nodes.
+    // The size includes the hidden rows for running totals. A larger record might not fit in a peer frame.
     if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
       rejected = 'too-many-bytes';
       return undefined;
@@ -66,7 +65,7 @@ export async function updateLinearizable(
       rejected = 'bucket-full';
       return undefined;
     }
-    // An update sets the expiry of new values only. Touch changes that of others.
+    // An update sets the expiration time only for a new value. Existing values require Touch.
     const changed = {
       value,
       expiresAt:
@@ -79,7 +78,8 @@ export async function updateLinearizable(
     ...choices,
     condition,
     change,
-    // The counter itself knows what it has counted, while the key remembers few ids. But after the update, a context is out of date.
+    // A counter deduplicates running totals itself, and a key remembers few request IDs. A retry with a context still needs the ID,
+    // because the first attempt makes the context stale.
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,
   };
@@ -110,7 +110,7 @@ export async function updateLinearizable(
     case 'other-total':
       throw invalid(
         'changes',
-        'has another running total than before with its sequence',
+        'the running total differs from the one sent earlier with this sequence number; use the next sequence number',
         'request-id-reused',
       );
     case 'type-mismatch':
@@ -118,13 +118,13 @@ export async function updateLinearizable(
     case 'too-many-members':
       throw invalid(
         'record',
-        'the value would have more members and fields than data_types.members_max allows: use several keys',
+        'the value would have more members and fields than data_types.members_max allows; split it across several keys',
         'too-large',
       );
     case 'too-many-bytes':
       throw invalid(
         'record',
-        `the value would have more than ${grouped(limits.recordBytesMax)} bytes: use several keys`,
+        `the value would exceed ${grouped(limits.recordBytesMax)} bytes; split it across several keys`,
         'too-large',
       );
     case 'bucket-full':

@@ -1,5 +1,3 @@
-/** Put, Delete and Touch in linearizable buckets. */
-
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
@@ -37,7 +35,7 @@ export async function putLinearizable(
   // An invalid expiry is rejected before the request goes to the leader.
   expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
   const encoded = encodeValue(value);
-  // Without an id, no retry is ever compared with this request.
+  // The checksum is only needed to recognize retries, which requires a request ID.
   const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const content = encodeContent({ kind: 'plain', value: encoded });
@@ -87,7 +85,7 @@ export async function touchLinearizable(
   const causality = { $case: 'context', value: context } as const;
   const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
   const choices = writeChoices({ causality, options }, key, asked);
-  // Without a context, the bucket's own rule for blind writes would refuse to touch an existing value.
+  // Without a context, a bucket that rejects blind writes would otherwise reject every touch of an existing value.
   const condition = choices.from === 'context' ? choices.condition : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
@@ -112,17 +110,17 @@ export async function touchLinearizable(
   };
 }
 
-/** `undefined`: never. */
+/** `undefined` means never. */
 function later(one: number | undefined, other: number | undefined): number | undefined {
   return one === undefined || other === undefined ? undefined : Math.max(one, other);
 }
 
-/** Whether the answer may tell what the key holds. */
+/** Returns whether the response can reveal the key's value. */
 function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): boolean {
   return returnCurrent === true || condition?.test?.$case === 'data';
 }
 
-/** Throws OperationError if a client that does not look at `applied` would miss that nothing was written. */
+/** Throws OperationError for a failed write without an explicit condition, since that client may not check `applied`. */
 function writeResponse(
   result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,
   { from }: WriteChoices,
@@ -172,19 +170,19 @@ export function reportMessage(
   };
 }
 
-/** The state of the key forbids the write. The error carries the key's context. */
+/** Returns the error for a write that the key's state forbids. The error carries the key's context. */
 export function rejection(kind: 'key-exists' | 'conflict', state: LinearizableRecord): OperationError {
   const problem =
     kind === 'conflict'
-      ? 'the key was written to since the context was read'
-      : 'the key exists, and the write asked to be refused then';
+      ? 'the key has changed since the context was read'
+      : 'the key already exists, and the blind write mode is REJECT';
   return new OperationError({ kind, record: shownRecord(state), problem });
 }
 
 export function typeMismatch(state: LinearizableRecord): OperationError {
   const isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
   const problem = isMerged
-    ? 'the key holds a value that only Update changes: delete it before you put another'
-    : 'the key holds a value that was put: delete it before you update the key';
+    ? 'the key holds a CRDT value, which only Update can change; delete the key before you use Put'
+    : 'the key holds a plain value, which Update cannot change; delete the key before you use Update';
   return new OperationError({ kind: 'type-mismatch', record: shownRecord(state), problem });
 }

@@ -18,7 +18,7 @@ export class RevisionAdvance {
     this.#layout = layout;
   }
 
-  /** Resolves when all later revisions are greater than `imported`. Concurrent records share one map change. Rejects with OperationError. */
+  /** Resolves once all future revisions exceed `imported`. Concurrent calls share a map change. Rejects with OperationError. */
   async pass(imported: number): Promise<void> {
     const revision = Math.min(imported, restorableRevisionMax);
     while (revision > revisionFloor(this.#layout.map.roundsFrom)) {

@@ -1,5 +1,3 @@
-/** Deletions of a range: what is found, when they end, and what they count. */
-
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import {
   type ClientPort,
@@ -33,7 +31,7 @@ afterAll(async () => {
   await port.stop();
 });
 
-/** One deletion. `scan` takes the place of what finds its keys. */
+/** A range deletion whose scan is supplied by the test. */
 class Deletion {
   readonly controller = new AbortController();
   scans = 0;
@@ -50,7 +48,7 @@ class Deletion {
       this.scans++;
       return scan === undefined ? scans.scanBucket(bucket, strength, options) : scan(strength);
     };
-    // Pauses end at once.
+    // Skip all delays.
     const after = (_ms: number, task: () => void) => node.env.timers.after(0, task);
     const env = { ...node.env, timers: { ...node.env.timers, after } };
     const dependencies: DeleteRangeDependencies = {
@@ -79,7 +77,7 @@ const nothing: FoundKeys<never> = {
   next: { partition: partitionId(1), after: undefined },
 };
 
-test('keys are looked for at QUORUM, or at the level of the bucket if that is stronger', async () => {
+test('scans at QUORUM, or at the read level of the bucket if that is stronger', async () => {
   const levels: Strength[] = [];
   const scan: Scan = async function* (strength) {
     levels.push(strength);
@@ -89,19 +87,19 @@ test('keys are looked for at QUORUM, or at the level of the bucket if that is st
   expect(levels).toMatchObject([{ level: 'quorum' }, { level: 'quorum' }, { level: 'three' }]);
 });
 
-test('a deletion that is cancelled ends where there are no keys, and where too few replicas answer', async () => {
+test('a canceled deletion stops even if it finds no keys or too few replicas respond', async () => {
   const empty = new Deletion();
   await empty.run({}, async function* () {
     for (let part = 0; part < 9; part++) {
       if (part === 2) empty.controller.abort();
       yield nothing;
     }
-    throw new Error('it went on');
+    throw new Error('the scan continued after cancellation');
   });
   expect([empty.scans, empty.progress.length]).toEqual([1, 2]);
 
   const failing = new Deletion();
-  // biome-ignore lint/correctness/useYield: it fails before
+  // biome-ignore lint/correctness/useYield: the generator throws before it yields
   await failing.run({}, async function* () {
     if (failing.scans === 3) failing.controller.abort();
     throw new Error('too few replicas');
@@ -109,7 +107,7 @@ test('a deletion that is cancelled ends where there are no keys, and where too f
   expect(failing.scans).toBe(3);
 });
 
-test('nobody knows how much of a group is done before its end', async () => {
+test('progress within a group is unknown until the deletion ends', async () => {
   const parts: Scan = async function* () {
     yield nothing;
     yield { ...nothing, next: undefined };
@@ -118,7 +116,7 @@ test('nobody knows how much of a group is done before its end', async () => {
   expect((await new Deletion().run({}, parts)).progress).toEqual([0.25, 1]);
 });
 
-test('a counter that was changed meanwhile is left, and counted as left', async () => {
+test('keeps a concurrently updated counter and counts it in keys_left', async () => {
   const count = (name: string): Promise<unknown> =>
     clients.keyValue.update({
       key: { key: Buffer.from(name) },

@@ -1,6 +1,6 @@
 /**
- * Deletes the keys of a range for `StartDelete`. Each key is deleted with the context that was read, so values that are written
- * after that stay. The deletion may be stopped and started again at any time.
+ * Implements `StartDelete`. Each key is deleted with the context that the scan read, so later writes survive. The deletion can be
+ * stopped and restarted at any time.
  */
 
 import { quorumAtLeast, type Strength } from '../../core/coordinator/consistency-level.ts';
@@ -31,29 +31,28 @@ export interface DeleteRangeDependencies {
 
 export interface DeleteRange extends NamedRange {
   readonly dryRun: boolean;
-  /** Values written at this time or later stay. Microseconds since 1970. */
+  /** Values written at or after this time, in microseconds since the Unix epoch, are kept. */
   readonly writtenBefore: number | undefined;
   readonly keysPerSecondMax: number | undefined;
 }
 
-/** Keys that are deleted at the same time. */
+/** The maximum number of concurrent deletes. */
 const deletesMax = 32;
 const deleteMs = 10_000;
-/** A scan that breaks off goes on after this pause. */
+/** The delay before an interrupted scan resumes. */
 const retryMs = 1_000;
-/** The deletion is given up after this many attempts without progress. */
+/** The deletion fails after this many attempts without progress. */
 const attemptsMax = 30;
 
-/** Throws OperationError. */
 export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRangeDependencies): DeleteRange {
   const named = namedRange(request.range, node.buckets, node.limits);
   const { group, prefix, start, end } = request.range ?? {};
-  // An empty group is probably a field that the client forgot to fill in.
+  // An empty group probably means that the client forgot to set it.
   const isBounded = [group, prefix, start, end].some((bound) => bound !== undefined && bound.length > 0);
   if (!isBounded && !request.wholeBucket)
     throw invalid(
       'whole_bucket',
-      `must be true to delete all keys of "${named.bucket.name}": the range has no group, prefix, start or end`,
+      `must be true to delete every key in bucket "${named.bucket.name}"; to delete fewer keys, set a group, prefix, start or end`,
     );
   const { dryRun, writtenBefore, keysPerSecondMax } = request;
   return {
@@ -64,7 +63,7 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
   };
 }
 
-/** Rejects when too few replicas answer for a long time. */
+/** Rejects if too few replicas respond for a long time. */
 export async function deleteRange(
   dependencies: DeleteRangeDependencies,
   range: DeleteRange,
@@ -95,7 +94,7 @@ class RangeDeletion {
   async execute(): Promise<void> {
     const { scans, node } = this.#deps;
     const { bucket, range } = this.#range;
-    // A weaker read could overlook keys, which would stay although the deletion is reported as done.
+    // A weaker read could miss keys, which would then survive a deletion that reports success.
     const strength =
       bucket.conflictPolicy === 'linearizable'
         ? linearizable
@@ -157,7 +156,7 @@ class RangeDeletion {
     const { status, result } = await operations.execute(
       { id: 0, op: { $case: 'delete', value: request }, timeout: undefined },
       {
-        // The client that started the operation was asked for its permissions then.
+        // Permissions were checked when the client started the operation.
         caller: { kind: 'client', rights: undefined },
         deadlineMs: node.env.clock.monotonicMs() + deleteMs,
         isRetry: false,
@@ -165,7 +164,7 @@ class RangeDeletion {
       },
     );
     const response = status === undefined && result?.$case === 'delete' ? result.value : undefined;
-    // It counts if the deletion stands alone, and not beside or after a value that was written meanwhile.
+    // The key counts as deleted only if the tombstone is its sole version, with no concurrent or later value.
     if (response?.applied === true || response?.versionsHeld === 1) counters.keys_deleted++;
     else counters.keys_left++;
   }

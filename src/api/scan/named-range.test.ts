@@ -19,12 +19,12 @@ test('each bound of a range has a limit, and the error names it', () => {
   expect(() => namedRange(undefined, buckets, limits)).toThrow(OperationError);
 });
 
-test('an empty range has all keys of the bucket "default"', () => {
+test('an empty range selects all keys of the "default" bucket', () => {
   const { range } = namedRange(KeyRange.create(), buckets, limits);
   expect(isInRange(range, Buffer.from('default\0k'))).toBe(true);
 });
 
-test('a key with a group leaves `key` empty, and has as many bytes as any other', () => {
+test('a grouped key leaves `key` empty and has the same size limit as other keys', () => {
   const bytes = (length: number): Buffer => Buffer.alloc(length, 'k');
   const named = (key: object) => () => namedKey(Key.create(key), buckets, limits).recordKey.length;
   expect(named({ group: bytes(255), groupKey: bytes(768) })()).toBe(named({ key: bytes(1_024) })());

@@ -1,7 +1,4 @@
-/**
- * The answers of Get for keys that a scan has found. If all replicas hold the same record, the answer comes from it. Otherwise
- * the key is read.
- */
+/** Builds Get responses for scanned keys. It uses the scanned record if all replicas agree, and reads the key otherwise. */
 
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
@@ -17,7 +14,7 @@ import { conflictModeOf, get } from '../key-value/get.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 
-/** For one key whose replicas differ. */
+/** The timeout for reading a key whose replicas differ. */
 const readMs = 10_000;
 
 export class ScanResponses {
@@ -25,16 +22,14 @@ export class ScanResponses {
   readonly #options: ReadOptions | undefined;
   readonly #node: OperationDependencies;
 
-  /** `options` apply to all reads. They have been checked. */
+  /** `options` must already be validated. They apply to every read. */
   constructor(bucket: Bucket, options: ReadOptions | undefined, node: OperationDependencies) {
     this.#bucket = bucket;
     this.#options = options;
     this.#node = node;
   }
 
-  /**
-   * Leaves out the report. Returns a promise only for a record that cannot be parsed, and that promise rejects with StatusError.
-   */
+  /** Omits the report. Returns a promise only if the record can't be decoded, and that promise rejects with StatusError. */
   of(found: FoundKey<GetResponse>): GetResponse | Promise<GetResponse> {
     if (found.kind === 'read') return found.read;
     const { recordKey, record } = found;
@@ -46,19 +41,19 @@ export class ScanResponses {
     }
   }
 
-  /** For a key whose replicas differ. `undefined`: it has no value. Rejects with StatusError. */
+  /** Reads a key whose replicas differ. Returns `undefined` if it has no value. Rejects with StatusError. */
   async read(recordKey: Uint8Array): Promise<GetResponse | undefined> {
     const response = await this.#get(recordKey);
     return response.state === GetResponse_State.STATE_ABSENT ? undefined : response;
   }
 
-  /** What Get answers if all replicas hold this record. Throws MalformedError. */
+  /** Builds the response for a record that all replicas agree on. Throws MalformedError. */
   #responseOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
     const { tokens, env } = this.#node;
     const omitData = this.#options?.omitData ?? false;
     if (this.#bucket.conflictPolicy === 'linearizable') {
       const state = decodeLinearizableRecord(record, crc32);
-      // The replica that listed the key has found it alive.
+      // The replica that listed the key has already checked its expiration.
       const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
       return { ...getResponseOf(shownRecord(state), undefined, view, tokens), revision: state.revision };
     }

@@ -1,7 +1,4 @@
-/**
- * Streams what a scan finds. Each message has a token that continues after its last row. Scan and Export differ only in what a
- * row is.
- */
+/** Streams the results of Scan and Export. Each message carries a token that resumes after its last row. */
 
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
@@ -21,7 +18,6 @@ import type { NamedRange } from './named-range.ts';
 export interface ScanDependencies {
   readonly scanBucket: ScanBucket;
   readonly resumeTokens: ScanTokens;
-  /** The number of partitions in the cluster. */
   readonly partitions: number;
 }
 
@@ -29,18 +25,17 @@ export interface ScanningNode extends OperationDependencies {
   readonly scans: ScanDependencies;
 }
 
-/** What the stream sends for a key. */
 export interface FoundRow<Row> {
-  /** `undefined`: the key is only counted. */
+  /** `undefined` if the key is only counted. */
   readonly row: Row | undefined;
-  /** The size of the key and of what is sent for it, as stored. */
+  /** The stored size of the key and the data that is sent for it. */
   readonly bytes: number;
 }
 
 export interface FoundMessage<Row> {
   readonly rows: Row[];
   readonly resumeToken: Uint8Array;
-  /** Of the whole scan, including the parts before this request. */
+  /** The progress of the whole scan, including earlier requests. */
   readonly progress: { readonly fraction: number; readonly rows: number; readonly bytes: number };
   readonly done: boolean;
 }
@@ -48,36 +43,36 @@ export interface FoundMessage<Row> {
 export interface FoundStreamOptions<Read, Row, Response> {
   readonly named: NamedRange;
   readonly strength: Strength;
-  /** From the request. Empty: from the start. */
+  /** Empty to start from the beginning. */
   readonly resumeToken: Uint8Array;
-  /** Identifies what is scanned: a token is valid for requests with the same bytes, and for no others. */
+  /** Identifies the scan. A resume token is valid only for requests with the same target. */
   readonly target: Uint8Array;
-  /** End after so many rows. Default: never. */
+  /** The maximum number of rows. Unlimited by default. */
   readonly limit?: number | undefined;
   /** See `ScannedContent`. */
   readonly records: boolean;
   readonly withDeleted: boolean;
   readonly groups?: boolean;
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
-  /** `undefined`: there is nothing left to send for the key. */
+  /** Returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
   readonly messageOf: (message: FoundMessage<Row>) => Response;
 }
 
-/** A promise for each of a million keys would cost more than the keys. */
+/** Avoids a promise per key, which would dominate the cost of a large scan. */
 type MaybePromise<Value> = Value | Promise<Value>;
 
-/** A message is sent when it has this many bytes, or when it has rows and `progressMs` have passed. */
+/** A message is sent once it reaches this size, or once it has rows and `rowsWaitMs` has passed. */
 const messageBytes = 64 * 1024;
 const rowsWaitMs = 50;
-/** Without rows, a message with the progress is sent this often. */
+/** The interval between progress messages when there are no rows. */
 const progressMs = 1_000;
-/** About what a row takes besides its key and value. */
+/** The approximate size of a row, excluding its key and value. */
 const rowBytes = 200;
 
 /**
- * Serves one Scan or Export call and counts it in the metrics. `optionsOf` validates the request. Returns whether the client
- * stayed until the end. Rejects with StatusError.
+ * Serves a Scan or Export call and records its metrics. `optionsOf` validates the request. Returns false if the client disconnected
+ * early. Rejects with StatusError.
  */
 export async function serveScan<Read, Row, Response>(
   method: 'Scan' | 'Export',
@@ -113,16 +108,16 @@ class FoundStream<Read, Row, Response> {
   readonly #options: FoundStreamOptions<Read, Row, Response>;
   /** See `StreamTokens`. */
   readonly #scope: Uint8Array;
-  /** After all rows that were sent. */
+  /** The position after the last row that was sent. */
   #position: ScanPosition;
-  /** Of the whole scan. */
+  /** Totals for the whole scan. */
   readonly #total: { rows: number; bytes: number };
-  /** Of the next message. */
+  /** The rows of the next message. */
   #rows: Row[] = [];
   #bytes = 0;
   #sentMs: number;
 
-  /** Throws OperationError for a token of another scan. */
+  /** Throws OperationError if the resume token belongs to a different scan. */
   constructor(
     call: StreamingCall<Response>,
     env: Env,
@@ -145,7 +140,7 @@ class FoundStream<Read, Row, Response> {
     this.#sentMs = env.clock.monotonicMs();
   }
 
-  /** Returns whether the client stayed until the end. Rejects with OperationError, and with the errors of `read`. */
+  /** Returns false if the client disconnected early. Rejects with OperationError or any error from `read`. */
   async run(): Promise<boolean> {
     const { named, strength, records, withDeleted, groups, read, limit } = this.#options;
     const { scanBucket, partitions } = this.#scans;
@@ -173,7 +168,7 @@ class FoundStream<Read, Row, Response> {
         }
         if (isAtLimit || this.#call.cancelled) return !this.#call.cancelled;
       }
-      // A client that asks again after the end gets nothing.
+      // Resuming from the final token returns no rows.
       const position = next ?? { partition: partitionId(partitions - 1), after: endOfRange(range) };
       this.#position = position;
       if (next === undefined) break;
@@ -198,7 +193,7 @@ class FoundStream<Read, Row, Response> {
     this.#total.bytes += bytes;
   }
 
-  /** Waits until the client has taken the message. Throws OperationError if a quota is used up. */
+  /** Sends a message and waits for flow control. Throws OperationError if a quota is exhausted. */
   async #send(done: boolean): Promise<void> {
     const { named, messageOf } = this.#options;
     const { bucket, range } = named;

@@ -3,7 +3,7 @@ import { Rights } from '../../core/access/rights.ts';
 import { ScanRequest } from '../../gen/kindred/v1/kv.ts';
 import { scanPermission } from './scan.ts';
 
-test('whoever may read keys with a prefix may scan that prefix, or a longer one, and nothing else', () => {
+test('read permission on a prefix allows scanning only that prefix or a longer one', () => {
   if (typeof scanPermission === 'string') throw new Error('a scan needs a permission');
   const { verb, on } = scanPermission;
   const rights = new Rights([{ verbs: ['read'], bucket: 'shop', prefix: 'user/' }]);

@@ -1,5 +1,3 @@
-/** Scan: streams the keys of a range. */
-
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
@@ -25,7 +23,7 @@ import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import { type FoundRow, type FoundStreamOptions, type ScanningNode, serveScan } from './scan-stream.ts';
 
-/** A client that may read keys with some prefix may also list them. */
+/** Permission to read keys under a prefix includes listing them. */
 export const scanPermission: Permission<ScanRequest> = {
   verb: 'read',
   on: ({ range }) => rangeTarget(range),
@@ -50,13 +48,12 @@ export async function scan(
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
 
-/** Throws OperationError. */
 function scanOf(
   request: ScanRequest,
   node: OperationDependencies,
 ): FoundStreamOptions<GetResponse, ScanRow, ScanResponse> {
   const { options, resumeToken, limit } = request;
-  const content = choiceOf(contents, request.content, 'content', 'content') ?? 'keys';
+  const content = choiceOf(contents, request.content, 'content', 'content mode') ?? 'keys';
   const keys = namedRange(request.range, node.buckets, node.limits);
   const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
   const { bucket } = named;
@@ -90,7 +87,7 @@ function scanOf(
       const bytes = key.key.length + (key.groupKey?.length ?? 0);
       if (content === 'versions') {
         const result = responses.of(found);
-        // Waiting for a promise for every row would cost too much, so only rows that are promises are awaited.
+        // Await only results that are promises, because a promise per row would be too expensive.
         return result instanceof Promise
           ? result.then((read) => rowWithVersions(key, bytes, found, read))
           : rowWithVersions(key, bytes, found, result);
@@ -101,20 +98,25 @@ function scanOf(
   };
 }
 
-/** Throws OperationError. */
 function groupsOnly({ range, reverse }: ScanRequest, { bucket }: NamedRange): NamedRange {
   const { group, prefix, start, end } = range ?? {};
-  if (reverse) throw invalid('reverse', 'must be false: groups come in no useful order');
+  if (reverse)
+    throw invalid(
+      'reverse',
+      'must be false when listing groups, because groups are not returned in sorted order',
+    );
   if (group !== undefined || [prefix, start, end].some((bound) => bound !== undefined && bound.length > 0))
-    throw invalid('range', 'must name only a bucket when its groups are asked for');
+    throw invalid('range', 'must specify only a bucket when listing groups');
   return { bucket, range: groupsOf(bucket.name) };
 }
 
-/** Throws OperationError. */
 function directed(named: NamedRange, reverse: boolean): NamedRange {
   if (!reverse) return named;
   if (!isOfGroup(named.range))
-    throw invalid('reverse', 'needs a group in range.group: other keys come in no useful order');
+    throw invalid(
+      'reverse',
+      'requires range.group, because only the keys within a group are returned in sorted order',
+    );
   return { ...named, range: { ...named.range, reverse } };
 }
 
@@ -124,7 +126,7 @@ function rowWithVersions(
   found: FoundKey<GetResponse>,
   result: GetResponse,
 ): FoundRow<ScanRow> | undefined {
-  // The key was deleted just now.
+  // The key was deleted after the scan found it.
   if (result.state === GetResponse_State.STATE_ABSENT) return undefined;
   const record = found.kind === 'held' ? found.record : encodeMessage(GetResponse, result);
   return { row: { key, result }, bytes: keyBytes + (record?.length ?? 0) };
@@ -133,10 +135,16 @@ function rowWithVersions(
 function checkOptions(options: ReadOptions | undefined): void {
   if (options === undefined) return;
   if (options.minContext.length > 0)
-    throw invalid('options.min_context', 'belongs to one key, and a scan has many');
+    throw invalid(
+      'options.min_context',
+      'cannot be used in a scan because a context belongs to a single key; use Get instead',
+    );
   if (options.fallback.length > 0)
-    throw invalid('options.fallback', 'must be empty: all keys of a scan are read at one level');
+    throw invalid('options.fallback', 'must be empty because a scan reads all keys at one consistency level');
   if (options.onConflict === ConflictMode.CONFLICT_MODE_FAIL)
-    throw invalid('options.on_conflict', 'is FAIL, and one key would end the scan: choose another');
+    throw invalid(
+      'options.on_conflict',
+      'cannot be FAIL in a scan because one conflict would end it; use RETURN_ALL or PICK_LATEST',
+    );
   conflictModeOf(options.onConflict);
 }

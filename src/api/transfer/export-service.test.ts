@@ -10,7 +10,7 @@ import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { ScanningNode } from '../scan/scan-stream.ts';
 import { exportRecords, exportService } from './export-service.ts';
 
-/** Of a bucket without keys. */
+/** Stubs for an empty bucket. */
 const ofNothing = {
   env: new FakeEnv(),
   buckets: new Map([['default', { name: 'default', conflictPolicy: 'siblings' } as Bucket]]),
@@ -23,7 +23,7 @@ test.each([
   [false, 'OK', 'done'],
   [true, 'CANCELLED', 'failed'],
 ])(
-  'an export whose client has gone (%s) counts as %s, and the audit log calls it %s',
+  'an export (client disconnected: %s) is counted as %s and audited as %s',
   async (cancelled, code, outcome) => {
     const told: unknown[] = [];
     const dependencies = {
@@ -41,7 +41,7 @@ test.each([
   },
 );
 
-test.each(['read', 'inspect'])('an export ends when the permission to %s is withdrawn', async (verb) => {
+test.each(['read', 'inspect'])('an export ends when the %s permission is revoked', async (verb) => {
   let isWithdrawn = false;
   const rights = {
     objection: () => undefined,
@@ -49,7 +49,7 @@ test.each(['read', 'inspect'])('an export ends when the permission to %s is with
       isWithdrawn && wanted === verb
         ? { kind: 'permission-denied', identity: 'backup', permission: `${verb}:default` }
         : undefined,
-    // Asked before each message.
+    // Called before each message.
     begin() {
       isWithdrawn = true;
       return undefined;

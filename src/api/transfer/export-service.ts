@@ -1,5 +1,3 @@
-/** ExportService: takes records out of the cluster, and brings them in. */
-
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
@@ -38,20 +36,20 @@ export function exportService(
         call.listen(new ImportRecords(dependencies, call, options));
       },
     },
-    // Each record of an import may belong to another bucket.
+    // The records of an import can belong to different buckets.
     { export: exportPermission, import: 'each-operation' },
     { watches: ['Export'], writes: ['Import'] },
   );
 }
 
-/** Also `inspect`, because it shows what replicas store besides values. */
+/** Export also requires `inspect`, because it reveals replication metadata as well as values. */
 const exportPermission: Permission<ExportRequest> = {
   verb: 'read',
   also: 'inspect',
   on: ({ range }) => rangeTarget(range),
 };
 
-/** For one key whose replicas differ. */
+/** The timeout for reading a key whose replicas differ. */
 const readMs = 10_000;
 const quorum: Strength = { kind: 'level', level: 'quorum' };
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
@@ -73,7 +71,6 @@ export async function exportRecords(
   }
 }
 
-/** Throws OperationError. */
 function exportOf(
   { range, resumeToken }: ExportRequest,
   node: OperationDependencies,
@@ -86,7 +83,7 @@ function exportOf(
     named,
     strength: isLinearizable ? linearizable : quorum,
     resumeToken,
-    // A token of a scan with the same keys is not valid here.
+    // The prefix makes Scan tokens for the same range invalid here.
     target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
     records: true,
     withDeleted: !isLinearizable,
@@ -106,7 +103,7 @@ function exportOf(
   };
 }
 
-/** All replicas that were asked hold this record. */
+/** Exports a record that all queried replicas agree on. */
 function heldRecord(
   { conflictPolicy }: Bucket,
   recordKey: Uint8Array,
@@ -115,13 +112,13 @@ function heldRecord(
   if (conflictPolicy !== 'linearizable') return exportedRecord(recordKey, decodeRecord(bytes, crc32));
   const agreed = decodeLinearizableRecord(bytes, crc32);
   const { versions, state } = shownRecord(agreed);
-  // The replica that listed the key has found it alive.
+  // The replica that listed the key has already checked its expiration.
   const shown = versions.map((version) => versionMessage(version, 0, false));
   if (state !== undefined) shown.push(mergedVersion(state, false));
   return exportedValue(recordKey, { versions: shown, revision: agreed.revision });
 }
 
-/** For a key whose replicas differ. */
+/** Exports a key whose replicas differ. */
 async function readRecord(
   bucket: Bucket,
   recordKey: Uint8Array,

@@ -1,4 +1,4 @@
-/** Records with all that replicas store of them, as messages, and back. */
+/** Converts between stored records, including their replication metadata, and `ExportedRecord` messages. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitConfig } from '../../config/config.ts';
@@ -28,7 +28,7 @@ import { requestIdOf } from '../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
 
-/** No bucket allows longer values. A bucket may have allowed longer values earlier than it does now. */
+/** The highest limit that any bucket can have. The bucket's own limit may have been lowered since the write. */
 const valueBytesMax = 1024 * 1024;
 const noBytes = new Uint8Array(0);
 
@@ -66,8 +66,8 @@ function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
 }
 
 /**
- * The same for a linearizable key. Its history cannot be merged, so it has one version: what a reader sees, named by its
- * revision. `undefined`: it has no value.
+ * Exports a linearizable key, or returns `undefined` if it has no value. Its history can't be merged, so the record has a single
+ * version: the visible value, identified by its revision.
  */
 export function exportedValue(
   recordKey: Uint8Array,
@@ -80,7 +80,7 @@ export function exportedValue(
   return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
 }
 
-/** The record that a message describes. Throws OperationError, which names the field. */
+/** Converts an imported message to a record. Throws an OperationError that names the invalid field. */
 export function recordOfExport(
   { clock: wireClock, versions: exported }: ExportedRecord,
   limits: Pick<LimitConfig, 'metadataBytesMax'>,
@@ -92,7 +92,8 @@ export function recordOfExport(
     const field = `versions[${index}]`;
     const isMerged = mergeState.length > 0 || version?.body?.$case === 'merged';
     if (!isMerged) versions.push(versionOf(version, requestId, field, limits));
-    else if (index !== exported.length - 1) throw invalid(field, 'merges by itself, and is not the last');
+    else if (index !== exported.length - 1)
+      throw invalid(field, 'is a CRDT value, so it must be the last version');
     else if (mergeState.length > 0) state = stateOf(mergeState, clock, version, field);
     else state = stateOfValue(version as WireVersion, clock, `${field}.version`, limits);
   }
@@ -109,8 +110,8 @@ function versionOf(
 ): Version {
   const at = `${field}.version`;
   const { body, dot, clock, writtenAt, expireTime } = version ?? WireVersion.create();
-  if (body === undefined || body.$case === 'merged') throw invalid(at, 'needs a value or a deletion');
-  if (dot === undefined) throw invalid(`${at}.dot`, 'is required: the name of the write');
+  if (body === undefined || body.$case === 'merged') throw invalid(at, 'must contain a value or a deletion');
+  if (dot === undefined) throw invalid(`${at}.dot`, 'is required to identify the write');
   if (body.$case === 'value') checkValue(body.value, valueBytesMax, limits, `${at}.value`);
   return {
     dot: dotOf(dot),
@@ -132,20 +133,21 @@ function stateOf(
   try {
     const reader = new ByteReader(bytes);
     state = decodeState(new StateReader(reader, clock));
-    if (reader.remaining !== 0) throw new MalformedError('bytes after its end');
+    if (reader.remaining !== 0) throw new MalformedError('trailing bytes');
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
-    throw invalid(`${field}.merge_state`, `is damaged: ${error.message}`);
+    throw invalid(`${field}.merge_state`, `is corrupt: ${error.message}`);
   }
   const isShown =
     shown === undefined ||
     isDeepStrictEqual(WireVersion.toJSON(shown), WireVersion.toJSON(mergedVersion(state, false)));
   if (isShown) return state;
-  const problem = 'was changed after the export, and the replicas would not see that: use Update instead';
+  const problem =
+    'was edited after the export and does not match merge_state; use Update to change a CRDT value';
   throw invalid(`${field}.version`, problem);
 }
 
-/** Without what replicas store of the value, one writer appears to have made all of it. */
+/** Builds CRDT state from a value without a `merge_state`, as if a single writer had created all of it. */
 function stateOfValue(
   { body, dot, writtenAt, expireTime }: WireVersion,
   clock: VectorClock,
@@ -155,7 +157,7 @@ function stateOfValue(
   if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
     throw invalid(
       `${field}.dot`,
-      'is required without a merge_state, and the clock of the record must cover it',
+      'is required when merge_state is empty, and must be covered by the clock of the record',
     );
   const writtenMicros = writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${field}.written_at`);
   const update: Update = {

@@ -1,6 +1,6 @@
 /**
- * Imports records into linearizable buckets. Their history cannot be merged, because the leader of a key alone decides what
- * happens to it. So the value is written as a client would write it, and only if the key has none.
+ * Imports records into linearizable buckets. Histories can't be merged there, because only the leader orders a key's writes. The
+ * value is therefore written like a client write, and only if the key has no value.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -30,10 +30,10 @@ export interface LinearizableImport {
   readonly node: OperationDependencies;
 }
 
-/** `kept`: the key has another value. */
+/** `kept` means that the key already has a different value. */
 export type LinearizableImportResult = 'merged' | 'contained' | 'kept';
 
-/** Most changes of one update. */
+/** The maximum number of changes in one update. */
 const fieldsMax = 100;
 
 /** Rejects with OperationError or StatusError. */
@@ -45,19 +45,19 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   if (live.length + (state === undefined ? 0 : 1) > 1)
     throw invalid(
       'versions',
-      'has several values, and a linearizable bucket keeps one: resolve them, and export again',
+      'contains siblings, which a linearizable bucket cannot store; resolve the conflict in the source and export again',
     );
   const [version] = live;
   if (version?.value !== undefined)
     return await putValue(asked, Value.decode(version.value), version.expiresAt);
   const value = state && mergedValueOf(state);
   const changes = value === undefined ? [] : changesTo(value);
-  // Deleted, or expired.
+  // The value is deleted or expired.
   if (state === undefined || value === undefined || changes.length === 0) return 'contained';
   if (changes.length > fieldsMax)
     throw invalid(
       'versions',
-      `has ${changes.length} fields, and a linearizable bucket takes ${fieldsMax} at once`,
+      `has ${changes.length} fields; an import into a linearizable bucket is limited to ${fieldsMax} per key`,
     );
   return await updateValue(asked, value, changes, state.expiry.expiresAt, nowMicros);
 }
@@ -71,7 +71,7 @@ async function putValue(
     key: splitRecordKey(asked.recordKey),
     value,
     condition: { test: { $case: 'absent', value: true } },
-    // Nothing is superseded, so this means never. Without an expiry, the value would get the default of its bucket.
+    // The key is absent, so `keepExpiry` means never. Omitting the expiry would apply the bucket's default TTL.
     expiry:
       expiresAt === undefined
         ? { $case: 'keepExpiry', value: true }
@@ -103,11 +103,11 @@ async function updateValue(
       isDeepStrictEqual(MergedValue.toJSON(body.value), MergedValue.toJSON(value));
     return isSame ? 'contained' : 'kept';
   }
-  // Without a ttl, the value would get that of its bucket, and only a touch can remove it. If the touch fails, the longest ttl stays.
+  // Omitting the TTL would apply the bucket's default, so write the maximum TTL and then remove it with a touch.
   const isForEver = expiresAt === undefined && bucket.ttlMs !== undefined;
   const lifeMicros = isForEver ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
-  // The context makes sure that nothing is changed if somebody has written the key since.
+  // The context makes the update fail if another client has written the key since the read.
   const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
   const { context } = await execute(update, request, how, node);
   if (!isForEver) return 'merged';

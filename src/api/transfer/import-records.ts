@@ -1,6 +1,6 @@
 /**
- * One Import stream. It works on one message at a time, some of its records at once, and answers the messages in their order. While it works, it
- * reads nothing, so HTTP/2's flow control holds the client back.
+ * An Import stream handles one message at a time, processes its records concurrently, and responds in message order. It pauses
+ * reading while it works, so HTTP/2 flow control blocks the client.
  */
 
 import type { Coordinator } from '../../coordinator/coordinator.ts';
@@ -38,12 +38,11 @@ export interface ImportDependencies extends OperationDependencies {
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
 const recordsMax = 1_000;
-/** Merges of writes that raced can make a record this many times as large as a client could. */
+/** Merging concurrent writes can grow a record to this multiple of the size limit for client writes. */
 const mergedMax = 4;
 const messageBytesMax = 4 * 1024 * 1024;
-/** Records of one stream that are processed at once. */
 const concurrency = 64;
-/** An import replaces and deletes values, and it writes histories, which otherwise only repairs do. */
+/** An import replaces and deletes values. It also writes causal histories, which otherwise only repairs do. */
 const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
 
 const attempt = {
@@ -58,12 +57,12 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   readonly #deps: ImportDependencies;
   readonly #options: DeadlineOptions;
   readonly #call: Call;
-  /** The message that is being processed, and messages that had already been sent when reading stopped. */
+  /** The current message, followed by any that were already in flight when reading paused. */
   readonly #messages: { readonly records: readonly ExportedRecord[]; readonly bytes: number }[] = [];
   /** The pieces of a record that is too large for one message. */
   readonly #pieces: Uint8Array[] = [];
   #pieceBytes = 0;
-  /** The number of merged records for each bucket. */
+  /** The number of merged records per bucket. */
   readonly #merged = new Map<string, number>();
   #isWorking = false;
   #isBlocked = false;
@@ -95,22 +94,23 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const { length } = records;
     if (bytes > messageBytesMax) return tooLarge('records', bytes, messageBytesMax);
     if (piece.length === 0 && this.#pieces.length === 0) {
-      if (length === 0) return invalid('records', `is empty; give 1 to ${recordsMax} records`);
+      if (length === 0) return invalid('records', `must not be empty; provide 1 to ${recordsMax} records`);
       return length > recordsMax ? tooLarge('records', length, recordsMax, 'items') : records;
     }
-    if (length > 0) return invalid('records', 'must be empty until the last piece of a record has come');
+    if (length > 0)
+      return invalid('records', 'must be empty until the last piece of the current record has been sent');
     this.#pieceBytes += piece.length;
     const { recordBytesMax } = this.#deps.limits;
     const bytesMax = mergedMax * recordBytesMax;
     if (this.#pieceBytes > bytesMax) return tooLarge('piece', this.#pieceBytes, bytesMax);
-    // A copy, because the request's bytes are a view of a frame.
+    // Copy the bytes, because they are a view into the whole frame.
     this.#pieces.push(new Uint8Array(piece));
     if (continues) return [];
     this.#pieceBytes = 0;
     try {
       return [ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)))];
     } catch {
-      return invalid('piece', 'does not end an encoded ExportedRecord');
+      return invalid('piece', 'the pieces do not form a valid ExportedRecord');
     }
   }
 
@@ -135,7 +135,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
   #next(): void {
     if (this.#isWorking || this.#isBlocked || this.#ending.signal.aborted) return;
-    // The client sends what was not answered again, to another node.
+    // The client resends unacknowledged messages to another node.
     if (this.#isDraining) {
       this.#fail({ kind: 'draining' });
       return;
@@ -217,16 +217,16 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
       return await importLinearizable({ bucket, recordKey, record, deadlineMs, node: this.#deps });
     }
-    // Members that run an earlier release can read neither.
+    // Members on an earlier release can't read CRDTs or compacted vector clocks.
     if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
     if ((message.key?.group?.length ?? 0) > 0) await groups.open(deadlineMs);
-    // Merges of writes that raced may have made it so large.
+    // Merging concurrent writes can grow a record to this size.
     const recordBytesMax = bucket.replication * limits.recordBytesMax;
     const mayGrow = !storedBytes.isFull(bucket.name);
     return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
   }
 
-  /** Records the import in the audit log, like every operation of an operator. */
+  /** Records the import in the audit log, like every other administrative operation. */
   #end(outcome: 'done' | 'failed'): void {
     this.#ending.abort();
     const identity = this.#call.rights?.describe().identity ?? '';
@@ -252,7 +252,7 @@ function bytesOf(versions: readonly { readonly value: Uint8Array | undefined }[]
   return versions.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0);
 }
 
-/** The error with the field's path from the whole message. */
+/** Prepends the record's path to the field that the error names. */
 function withPath(error: unknown, field: string): unknown {
   if (!(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
   return new OperationError({ ...error.failure, field: `${field}.${error.failure.field}` });

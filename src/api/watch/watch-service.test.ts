@@ -23,7 +23,7 @@ const exact: Bucket = { ...testBucket, conflictPolicy: 'linearizable' };
 const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
 const valueBytes = 100_000;
 
-/** What the leader of a key answers. */
+/** The response of a key's leader. */
 const response: Awaited<ReturnType<KeyOperations['execute']>> = {
   kind: 'forwarded',
   result: OperationResult.encode(
@@ -46,7 +46,7 @@ const response: Awaited<ReturnType<KeyOperations['execute']>> = {
   ).finish(),
 };
 
-/** A client that watches a linearizable bucket in which all keys have changed at once. */
+/** Watches a linearizable bucket in which all keys have changed at once. */
 function watching(execute: KeyOperations['execute']) {
   const env = new FakeEnv();
   const buckets = new Map([[exact.name, exact]]);
@@ -89,7 +89,7 @@ function watching(execute: KeyOperations['execute']) {
 const changesOf = (told: readonly WatchResponse[]): number =>
   told.reduce((sum, { changes }) => sum + changes.length, 0);
 
-test('large values of linearizable keys come in several messages, and only the last one has a new token', async () => {
+test('splits large linearizable values across messages and advances the token only in the last', async () => {
   const { env, told, leave } = watching(async () => response);
   await passUntil(env, () => changesOf(told) === keys.length);
   const parts = told.filter(({ changes }) => changes.length > 0);
@@ -123,7 +123,7 @@ test.each([
   expect(ended).toMatchObject({ item: { code: status.UNAVAILABLE, detail } });
 });
 
-test('an error of a leader does not end the watch when there is a new cluster map, unless the bucket is gone', async () => {
+test('a watch survives a leader error after a cluster map change, unless the bucket was deleted', async () => {
   const passing = new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
   let reads = 0;
   const { env, buckets, told, leave } = watching(async () => {

@@ -1,4 +1,4 @@
-/** WatchService: tells clients what changes. src/watch decides which homes to follow, and what to do when one is lost. */
+/** WatchService: streams key changes to clients. src/watch chooses the replicas to follow and handles their failures. */
 
 import { status } from '@grpc/grpc-js';
 import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
@@ -45,16 +45,16 @@ export interface WatchServiceDependencies {
 }
 
 export interface WatchServiceOptions extends KeyLimits {
-  /** How long the leader of a linearizable key is asked for its state. After that the watch ends. */
+  /** How long to keep trying to read a linearizable key from its leader before the watch fails. */
   readonly requestMs: number;
 }
 
-/** Limited, because a watch of a range checks every change of the homes that it follows. */
+/** Range watches are limited because each one examines every change on the replicas that it follows. */
 const rangesMax = 100;
-/** How many linearizable keys one watch reads at the same time, at first and at most. */
+/** The initial and maximum number of concurrent linearizable reads per watch. */
 const readsFirst = 4;
 const readsMax = 32;
-/** The approximate size of a message with changes. A single larger change is sent alone. */
+/** The target size of a message. A larger change is sent on its own. */
 const partBytes = 256 * 1024;
 const retryMs = 200;
 const attempt = {
@@ -74,7 +74,7 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
         const target = watchTarget(request.target, dependencies.buckets, options);
         const isRange = target.keys.kind === 'range';
         if (isRange && ranges >= rangesMax) {
-          const problem = `${rangesMax} ranges are watched through this node, and it watches no more`;
+          const problem = `this node has reached its limit of ${rangesMax} range watches`;
           throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
         }
         if (isRange) ranges++;
@@ -90,7 +90,7 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
   );
 }
 
-/** A client that may read only keys with a certain prefix may watch a range if all of its keys have that prefix. */
+/** A client that can read only keys under a prefix can watch any range that lies within that prefix. */
 function permissionTarget(target: WatchRequest['target']): Target {
   if (target?.$case !== 'range') return keyTarget(target?.value);
   return rangeTarget(target.value);
@@ -99,24 +99,26 @@ function permissionTarget(target: WatchRequest['target']): Target {
 export interface WatchTarget {
   readonly bucket: Bucket;
   readonly keys: WatchedKeys;
-  /** Identifies the target: the same bytes for every request with this target, and for no other. */
+  /** Uniquely identifies the target. Requests with the same target have the same scope. */
   readonly scope: Uint8Array;
 }
 
-/** `buckets`: all of the configuration, by name. */
 export function watchTarget(
   target: WatchRequest['target'],
   buckets: ReadonlyMap<string, Bucket>,
   limits: KeyLimits,
 ): WatchTarget {
-  if (target === undefined) throw invalid('target', 'is required: a key or a range');
+  if (target === undefined) throw invalid('target', 'is required; set key or range');
   if (target.$case === 'key') {
     const { bucket, recordKey } = namedKey(target.value, buckets, limits);
     return { bucket, keys: { kind: 'key', recordKey }, scope: scopeOf(recordKey, nothing) };
   }
   const { bucket, range } = namedRange(target.value, buckets, limits);
   if (compareBytes(range.from, range.to) >= 0)
-    throw invalid('range', 'has no keys: end must be greater than start, and both must fit the prefix');
+    throw invalid(
+      'range',
+      'cannot match any key; end must be greater than start, and the range must overlap the prefix',
+    );
   return { bucket, keys: { kind: 'range', range }, scope: scopeOf(range.from, range.to) };
 }
 
@@ -131,7 +133,7 @@ function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
   return scope;
 }
 
-/** What the client knows behind a message. */
+/** The client's position after a message. */
 type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
 
 interface SizedChange {
@@ -139,7 +141,6 @@ interface SizedChange {
   readonly bytes: number;
 }
 
-/** One call. */
 class ClientWatch {
   readonly #deps: WatchServiceDependencies;
   readonly #options: WatchServiceOptions;
@@ -147,7 +148,7 @@ class ClientWatch {
   readonly #target: WatchTarget;
   readonly #call: StreamingCall<WatchResponse>;
   readonly #scope: Uint8Array;
-  /** Behind the last message. */
+  /** The position after the last message. */
   #known: Known;
 
   constructor(
@@ -186,7 +187,7 @@ class ClientWatch {
       for (const { change, bytes } of read) {
         if (isListed && change.state?.state === GetResponse_State.STATE_ABSENT) continue;
         if (length > 0 && length + bytes > partBytes) {
-          // A client that continues from here gets all parts again.
+          // Keep the previous token, so that a client that resumes from here receives all parts again.
           await this.#call.send({ changes, gap: false, synced: false, ...this.#known });
           changes = [];
           length = 0;
@@ -201,7 +202,7 @@ class ClientWatch {
     await this.#call.send({ changes, gap, synced, ...this.#known });
   }
 
-  /** The bucket as it is now. Throws OperationError if it is gone, or if another kind of bucket has its name. */
+  /** The current bucket. Throws OperationError if it was deleted, or was recreated as a different kind of bucket. */
   get #bucket(): Bucket {
     const { name, conflictPolicy } = this.#target.bucket;
     const bucket = this.#deps.buckets.get(name);
@@ -210,7 +211,7 @@ class ClientWatch {
     return bucket;
   }
 
-  /** Large values of linearizable keys are read a few at a time, because the node holds them until the client takes them. */
+  /** Reads large linearizable values a few at a time, because they stay in memory until the client receives them. */
   async *#changesOf(entries: readonly RangeEntry[]): AsyncGenerator<readonly SizedChange[], void, undefined> {
     if (!isLinearizable(this.#bucket)) {
       yield entries.map(({ key, record }) => ({
@@ -253,9 +254,9 @@ class ClientWatch {
   }
 
   /**
-   * A home may have stored a write that no majority will ever store. The leader knows, and it waits for writes under way, so the
-   * watch misses none that this home has stored already. `undefined`: the client is gone. Throws StatusError or OperationError if
-   * the key cannot be read.
+   * Reads a key through its leader, because the watched replica may hold a write that will never commit. The leader waits for
+   * in-flight writes, so the watch misses none that the replica has already stored. Returns `undefined` if the client has
+   * disconnected. Throws StatusError or OperationError if the key can't be read.
    */
   async #readLed(recordKey: Uint8Array): Promise<GetResponse | undefined> {
     const { env, keyOperations, tokens } = this.#deps;
@@ -276,7 +277,7 @@ class ClientWatch {
           isLeaderNeeded: true,
         });
         if (result.kind === 'forwarded') return decodeResult('get', result.result);
-        if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
+        if (result.kind === 'written') throw new Error('assertion failed: a read returned a write result');
         return stateResponse(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
       } catch (error) {
         // Too few replicas are up, or the leader has just changed.
@@ -297,10 +298,7 @@ function changeOf(recordKey: Uint8Array, state: GetResponse): KeyChange {
   return { key: splitRecordKey(recordKey), state: { ...state, report: undefined }, replayed: false };
 }
 
-/**
- * Ends the watch. A leader that finds no majority in time only says that the time is over. The client should continue elsewhere,
- * or later.
- */
+/** Converts a leader's timeout, which means that it found no majority, to a retryable UNAVAILABLE error. */
 function unreadable(error: OperationError | StatusError): StatusError {
   const item = error instanceof StatusError ? error.item : itemStatusOf(error.failure, attempt);
   if (item.code !== status.DEADLINE_EXCEEDED) return new StatusError(item);

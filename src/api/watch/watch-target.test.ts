@@ -3,7 +3,7 @@ import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { KeyRange } from '../../gen/kindred/v1/types.ts';
 import { watchTarget } from './watch-service.ts';
 
-test('a range that can have no key is refused', () => {
+test('rejects a range that cannot match any key', () => {
   const buckets = new Map([['default', testBucket]]);
   const watch = (range: Readonly<Record<string, string>>) => () => {
     const bounds = Object.entries(range).map(([bound, text]) => [bound, Buffer.from(text)]);

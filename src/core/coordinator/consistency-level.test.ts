@@ -8,7 +8,7 @@ import {
   restoreResponsesOf,
 } from './consistency-level.ts';
 
-/** Answers needed with N = 1, 2, 3, 4, 5; `-`: refused. */
+/** The required responses for N = 1 to 5. `-` means invalid. */
 const table: readonly (readonly [ConsistencyLevel, string, string])[] = [
   // level            reads        writes
   ['any', '- - - - -', '1 1 1 1 1'],
@@ -39,7 +39,7 @@ for (const [level, reads, writes] of table) {
   });
 }
 
-test('a hint counts for a write at ANY and for nothing else', () => {
+test('a hint counts only for a write at ANY', () => {
   for (const [level] of table) {
     const requirement = responsesNeeded({ kind: 'level', level }, 3, 'write');
     expect([level, requirement.kind === 'required' && requirement.hintCounts]).toEqual([
@@ -49,7 +49,7 @@ test('a hint counts for a write at ANY and for nothing else', () => {
   }
 });
 
-test('an explicit number of replicas is from 1 to N', () => {
+test('an explicit replica count must be from 1 to N', () => {
   for (const n of sizes) {
     for (const count of [0, 1, n, n + 1, -1, 1.5, Number.NaN]) {
       const requirement = responsesNeeded({ kind: 'replicas', count }, n, 'read');
@@ -64,11 +64,11 @@ test('two quorums always share a replica', () => {
   for (const n of sizes) expect(2 * quorumOf(n)).toBeGreaterThan(n);
 });
 
-test('of every quorum with a damaged replica one is among those that restore it', () => {
+test('a restore reaches a member of every quorum that included the corrupt replica', () => {
   for (const n of sizes) {
     const others = n - 1;
     const inQuorum = quorumOf(n) - 1;
-    // The worst case: those heard are all those that were not in the quorum, and then some.
+    // In the worst case, every replica outside the quorum responds first.
     const notInQuorum = others - inQuorum;
     const needed = restoreResponsesOf(n);
     expect(needed).toBeLessThanOrEqual(others);
@@ -77,7 +77,7 @@ test('of every quorum with a damaged replica one is among those that restore it'
   }
 });
 
-test('a level is needed of each set of owners, and of all of a set that has fewer', () => {
+test('a level applies to each replica set and is capped at the size of the set', () => {
   const owners = [['A', 'B'].map(nodeId), ['A', 'B', 'C', 'D'].map(nodeId)];
   expect(requirementOf({ kind: 'level', level: 'quorum' }, owners, 'read')).toEqual({
     kind: 'required',

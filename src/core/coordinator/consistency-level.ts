@@ -1,9 +1,8 @@
 /**
- * Consistency levels: which replicas must respond, and how many of them. The table is the contract of `docs/concepts/consistency.md`.
- * The names are Cassandra's, so that nobody has to learn new ones.
+ * Consistency levels, as specified in `docs/concepts/consistency.md`. The names are the familiar ones from Cassandra.
  *
- * A level is met among groups of nodes. A key has one group, its N home replicas. While its owners change it has two, the old
- * owners and the new ones, and the level must be met in each. A node that is in both groups counts in both.
+ * A level is met within groups of nodes. A key normally has one group, its N replicas. During a membership change it has two, the
+ * old and the new replicas, and the level must be met in each. A node that is in both groups counts in both.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -18,10 +17,10 @@ export type ConsistencyLevel =
   | 'local-one'
   | 'local-quorum'
   | 'each-quorum'
-  /** Of linearizable buckets, and only of them. Their operations are carried out by `src/linearizable`. */
+  /** Only for linearizable buckets, whose operations run in `src/linearizable`. */
   | 'linearizable';
 
-/** What a request asks for: a named level, or an explicit number of replicas from 1 to N. */
+/** A named level, or an explicit number of replicas from 1 to N. */
 export type Strength =
   | { readonly kind: 'level'; readonly level: ConsistencyLevel }
   | { readonly kind: 'replicas'; readonly count: number };
@@ -31,7 +30,7 @@ export function areSameStrengths(one: Strength, other: Strength): boolean {
   return other.kind === 'replicas' && one.count === other.count;
 }
 
-/** Nodes of which a certain number must answer. */
+/** A set of nodes and the number of them that must respond. */
 export interface ResponseGroup {
   readonly nodes: readonly NodeId[];
   readonly responses: number;
@@ -40,14 +39,13 @@ export interface ResponseGroup {
 export type Requirement =
   | {
       readonly kind: 'required';
-      /** At least one. Each of them must have its answers. */
+      /** Never empty. Every group must get its required responses. */
       readonly groups: readonly ResponseGroup[];
-      /** True for ANY: a hint stored durably counts as an answer. */
+      /** True for ANY, where a durable hint counts as a response. */
       readonly hintCounts: boolean;
     }
   | InvalidLevel;
 
-/** What a level needs of N replicas. */
 export type ResponsesNeeded =
   | { readonly kind: 'required'; readonly responses: number; readonly hintCounts: boolean }
   | InvalidLevel;
@@ -57,39 +55,39 @@ export interface InvalidLevel {
   readonly problem: string;
 }
 
-/** The majority of N replicas: two of them always share one. */
+/** Returns the size of a majority of N replicas. Any two majorities overlap. */
 export function quorumOf(n: number): number {
   return Math.floor(n / 2) + 1;
 }
 
 /**
- * How many of the N - 1 other replicas must have answered, intact, before their records may replace a damaged one. Then at least
- * one replica of every majority that the damaged replica was part of has answered, so nothing that it acknowledged is forgotten.
+ * Returns how many of the other N - 1 replicas must return intact records before they may replace a corrupt one. This reaches a
+ * member of every majority that included the corrupt replica, so no write that it acknowledged is lost.
  */
 export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
-/** The same for each set of owners. A damaged replica needs the answers of the sets to which it belongs. */
+/** Applies `restoreResponsesOf` to each replica set. A corrupt replica needs responses from the sets it belongs to. */
 export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
   return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
 }
 
-/** A majority of each set of owners. */
+/** Requires a majority of each replica set. */
 export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
   return owners.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
 }
 
 /**
- * What an operation of this strength needs of the sets of nodes that own its key: one set, or two while the owners change. Whoever took the
- * request has checked its strength against the bucket's N. If the bucket is getting fewer copies, all of them are enough.
+ * Returns the responses that an operation needs from each of the key's replica sets. The strength has already been validated
+ * against the bucket's N. If N is decreasing and a set is too small for the strength, all of its replicas suffice.
  */
 export function requirementOf(
   strength: Strength,
   owners: readonly (readonly NodeId[])[],
   operation: 'read' | 'write',
 ): Requirement {
-  // Created with its final length, because every operation makes one, and a growing list reserves room for 17.
+  // Preallocate, because every operation creates this array and a growing array reserves 17 slots.
   const groups = new Array<ResponseGroup>(owners.length);
   let hintCounts = false;
   for (let at = 0; at < owners.length; at++) {
@@ -108,14 +106,13 @@ function strengthWithin(strength: Strength, n: number): Strength {
   return isAbove ? { kind: 'level', level: 'all' } : strength;
 }
 
-/** How many nodes of a group are among those that `has` knows. */
 export function countIn({ nodes }: ResponseGroup, has: (node: NodeId) => boolean): number {
   let count = 0;
   for (const node of nodes) if (has(node)) count++;
   return count;
 }
 
-/** The first group that still lacks answers after the nodes that `has` knows have answered. `undefined`: the level is met. */
+/** Returns the first group with too few nodes that satisfy `has`, or `undefined` if the level is met. */
 export function lackingGroup(
   groups: readonly ResponseGroup[],
   has: (node: NodeId) => boolean,
@@ -141,11 +138,11 @@ export function nearestReplicas(
   return lackingGroup(groups, isChosen) === undefined ? chosen : undefined;
 }
 
-/** Nodes are counted as bits, by their index in a list of at most this many. */
+/** Sets of replicas are stored as bitmasks, which limits their size. */
 export const replicasMax = 30;
 export const allBits = -1;
 
-/** Of each group, the bits of its nodes by their places in `order`. `undefined`: there is one group, and all nodes are in it. */
+/** Returns each group as a bitmask over `order`, or `undefined` if a single group contains all nodes. */
 export function bitsOfGroups(
   groups: readonly ResponseGroup[],
   order: readonly NodeId[],
@@ -159,21 +156,20 @@ function bitsOfGroup({ nodes }: ResponseGroup, order: readonly NodeId[]): number
   return bits;
 }
 
-/** Of 32 bits, how many are set: pairs, then fours, then bytes are added up side by side (Hacker's Delight, section 5-1). */
+/** Returns the population count of a 32-bit integer (Hacker's Delight, section 5-1). */
 export function countBits(bits: number): number {
   let sums = bits - ((bits >>> 1) & 0x55555555);
   sums = (sums & 0x33333333) + ((sums >>> 2) & 0x33333333);
   return Math.imul((sums + (sums >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
 }
 
-/** The answers that the most demanding group needs. */
 export function mostResponses(groups: readonly ResponseGroup[]): number {
   let most = 0;
   for (const { responses } of groups) if (responses > most) most = responses;
   return most;
 }
 
-/** This level of reads, or QUORUM if that asks more of N replicas. */
+/** Returns the stronger of the given read level and QUORUM. */
 export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
   const wanted: Strength = { kind: 'level', level };
   const needed = responsesNeeded(wanted, n, 'read');
@@ -181,14 +177,14 @@ export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
   return isEnough ? wanted : { kind: 'level', level: 'quorum' };
 }
 
-/** Answers that `strength` needs from N replicas. A level above N is invalid, never silently lowered. */
+/** Returns the number of responses needed from N replicas. A level above N is invalid and is never silently lowered. */
 export function responsesNeeded(strength: Strength, n: number, operation: 'read' | 'write'): ResponsesNeeded {
   if (strength.kind === 'replicas') {
     const { count } = strength;
     if (Number.isInteger(count) && count >= 1 && count <= n) return required(count);
     return {
       kind: 'invalid',
-      problem: `replicas (${count}) must be from 1 to the bucket's replication (${n})`,
+      problem: `the replica count must be between 1 and the bucket's replication factor (${n}), got ${count}`,
     };
   }
   switch (strength.level) {
@@ -196,7 +192,8 @@ export function responsesNeeded(strength: Strength, n: number, operation: 'read'
       if (operation === 'write') return { kind: 'required', responses: 1, hintCounts: true };
       return {
         kind: 'invalid',
-        problem: 'level ANY is for writes only: a hint cannot be read',
+        problem:
+          'level ANY is only valid for writes because hints cannot be read; use ONE or a stronger level',
       };
     case 'one':
     case 'local-one':
@@ -205,7 +202,7 @@ export function responsesNeeded(strength: Strength, n: number, operation: 'read'
       return atMost(2, n, 'TWO');
     case 'three':
       return atMost(3, n, 'THREE');
-    // One data centre for now, so the three mean the same.
+    // Kindred has a single data center, so these three levels are equivalent.
     case 'quorum':
     case 'local-quorum':
     case 'each-quorum':
@@ -216,7 +213,7 @@ export function responsesNeeded(strength: Strength, n: number, operation: 'read'
       return {
         kind: 'invalid',
         problem:
-          'level LINEARIZABLE is for buckets with conflict_policy linearizable: create one, or name another level',
+          'level LINEARIZABLE requires a bucket with conflict_policy linearizable; create such a bucket, or use another level',
       };
   }
 }
@@ -229,6 +226,6 @@ function atMost(responses: number, n: number, name: string): ResponsesNeeded {
   if (responses <= n) return required(responses);
   return {
     kind: 'invalid',
-    problem: `level ${name} needs ${responses} replicas, the bucket has ${n}`,
+    problem: `level ${name} requires ${responses} replicas, but the bucket's replication factor is ${n}`,
   };
 }

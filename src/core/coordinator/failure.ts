@@ -1,7 +1,6 @@
 /**
- * Why an operation did not get the requested answer. Each failure says what was needed and what was available, and whether a
- * write was certainly not applied. `src/grpc-server/status.ts` translates failures for gRPC; `docs/reference/errors.md` has the table for
- * users.
+ * The ways in which an operation can fail. Each failure reports what was required, what was available, and whether a write may have
+ * been applied. `src/grpc-server/status.ts` maps failures to gRPC, and `docs/reference/errors.md` documents them.
  */
 
 import type { VersionedRecord } from '../causality/record.ts';
@@ -16,13 +15,12 @@ import {
   type Strength,
 } from './consistency-level.ts';
 
-/** `not-applied`: the write will never become visible. `unknown`: some replica may hold it, and repair may spread it. */
+/** A `not-applied` write will never become visible. An `unknown` write may be on a replica, and repair may spread it. */
 export type WriteOutcome = 'not-a-write' | 'not-applied' | 'unknown';
 
 /**
- * Why one replica did not count. These reasons prove that it did nothing: `not-sent`, `overloaded`, `refused`, `outdated` (the
- * record may be older than deletions that the replica has collected) and `wrong-layout` (it serves by another cluster map). The
- * others do not.
+ * These reasons prove that the replica did nothing: `not-sent`, `overloaded`, `refused`, `outdated` (the record may predate
+ * garbage-collected tombstones) and `wrong-layout` (the replica has a different cluster map). The others do not.
  */
 export type ReplicaFailureReason =
   | 'not-sent'
@@ -49,7 +47,7 @@ export type InvalidReason =
   | 'request-id-reused';
 
 export type Failure =
-  /** The request itself is wrong: `field` names the field or limit. */
+  /** The request is invalid. `field` names the offending field or limit. */
   | {
       readonly kind: 'invalid';
       readonly reason: InvalidReason;
@@ -57,7 +55,7 @@ export type Failure =
       readonly problem: string;
     }
   | { readonly kind: 'bucket-unknown'; readonly bucket: string }
-  /** Found before anything was sent. */
+  /** Detected before anything was sent. */
   | {
       readonly kind: 'not-enough-replicas';
       readonly required: number;
@@ -65,11 +63,11 @@ export type Failure =
       /** The cause and the remedy, if a retry cannot help. */
       readonly advice?: string | undefined;
     }
-  /** Sent; too few answers, in time (`quorum-timeout`) or at all (`replica-failure`). */
+  /** The request was sent, but too few replicas responded in time (`quorum-timeout`) or at all (`replica-failure`). */
   | {
       readonly kind: 'quorum-timeout' | 'replica-failure';
       readonly outcome: WriteOutcome;
-      /** False: the key does not keep the id of this request, so GetWriteOutcome cannot find it. */
+      /** False if the key doesn't store this request's ID, so GetWriteOutcome can't find it. */
       readonly isIdKept?: boolean;
       readonly required: number;
       readonly alive: number;
@@ -83,59 +81,51 @@ export type Failure =
       readonly answered: number;
       readonly failures: readonly ReplicaFailure[];
     }
-  /** The state of the key forbids the operation. `record` is that state, and its context lets the client continue. */
+  /** The key's state forbids the operation. The client can continue with the context of `record`. */
   | {
       readonly kind: 'conflict' | 'key-exists' | 'type-mismatch' | 'too-many-siblings';
       readonly record: VersionedRecord | undefined;
       readonly problem: string;
     }
-  /** The bucket holds as much as its quota allows, and the write would make a key larger. */
+  /** The bucket has reached its storage quota, and the write would grow a key. */
   | { readonly kind: 'bucket-full'; readonly bucket: string }
   | { readonly kind: 'overloaded'; readonly retryAfterMs: number; readonly problem: string }
   | { readonly kind: 'draining' }
-  /** The caller has not proved its identity where that is required. */
   | { readonly kind: 'unauthenticated'; readonly problem: string }
-  /** The caller lacks this permission: `write:carts`. */
+  /** `permission` is the missing permission, such as `write:carts`. */
   | { readonly kind: 'permission-denied'; readonly identity: string; readonly permission: string }
-  /**
-   * This node's own disk has failed. `unknown` if the write had begun, because what is in the log may be there again after a
-   * restart.
-   */
+  /** The local disk failed. The outcome is `unknown` if the write had started, because a restart may replay it. */
   | {
       readonly kind: 'storage-failed' | 'disk-full';
       readonly outcome: WriteOutcome;
       readonly problem: string;
     }
-  /** Another node took the lead of a linearizable key while its write was under way. */
+  /** The leader of a linearizable key changed while the write was in flight. */
   | { readonly kind: 'contention' }
-  /** Nobody remembers whether an earlier attempt at this write was applied. This attempt did nothing. */
+  /** There is no record of whether an earlier attempt was applied. This attempt did nothing. */
   | { readonly kind: 'request-forgotten' }
-  /** A counter does not know the client that sent the running total. `unknown`: an earlier attempt may have been counted. */
+  /** The counter doesn't know the writer of the running total. If `unknown`, an earlier attempt may have been counted. */
   | { readonly kind: 'writer-expired'; readonly outcome: 'not-applied' | 'unknown' }
-  /**
-   * A gRPC library repeated a write without a request id by itself. This attempt did nothing, but the first one may have been
-   * applied.
-   */
+  /** A gRPC library retried a write that has no request ID. The retry did nothing, but the original may have been applied. */
   | { readonly kind: 'retried-without-id' }
-  /** `node` remembers no operation of this id. */
+  /** `node` has no operation with this ID. */
   | { readonly kind: 'operation-unknown'; readonly node: NodeId }
-  /** One of its kind runs already: `problem` says which. */
+  /** An operation of the same kind is already running. `problem` identifies it. */
   | { readonly kind: 'operation-running'; readonly problem: string }
   /**
-   * The members cannot change in this way. `request`: never. `state`: not now. `unreachable`: too few members answered, so the
-   * requested change may still begin. `problem` also says what to do.
+   * A membership change was rejected because it is invalid (`request`), is not possible right now (`state`), or too few members
+   * responded (`unreachable`, in which case it may still start). `problem` includes the remedy.
    */
   | {
       readonly kind: 'change-refused';
       readonly cause: 'request' | 'state' | 'unreachable';
       readonly problem: string;
     }
-  /** Not every member can store this yet. `problem` names those members, and says what to do. */
+  /** Some members can't store this kind of data yet. `problem` names them and includes the remedy. */
   | { readonly kind: 'not-ready'; readonly problem: string }
-  /** The client cancelled or its deadline passed before the operation began. */
+  /** The client canceled, or its deadline passed before the operation started. */
   | { readonly kind: 'expired'; readonly outcome: WriteOutcome };
 
-/** A failure on its way to the client. */
 export class OperationError extends Error {
   override readonly name = 'OperationError';
   readonly failure: Failure;
@@ -145,7 +135,7 @@ export class OperationError extends Error {
   }
 }
 
-/** An argument that is not accepted. `field` is its path from the request, in the names of the proto files. */
+/** Returns the error for an invalid argument. `field` is its path in the request, using proto field names. */
 export function invalid(
   field: string,
   problem: string,
@@ -154,17 +144,16 @@ export function invalid(
   return new OperationError({ kind: 'invalid', reason, field, problem });
 }
 
-/** An argument that is longer than its limit. */
 export function tooLarge(field: string, got: number, limit: number, unit = 'bytes'): OperationError {
   return invalid(field, `has ${grouped(got)} ${unit}; the limit is ${grouped(limit)} ${unit}`, 'too-large');
 }
 
-/** 1234567 as `1,234,567`, the same on every machine. */
+/** Formats 1234567 as `1,234,567`, regardless of locale. */
 export function grouped(value: number): string {
   return String(value).replace(/\B(?=(\d{3})+$)/g, ',');
 }
 
-/** Why nothing need be sent. `undefined`: enough nodes are up. */
+/** Returns an error if too few nodes are up to meet the level. */
 export function tooFewUp(
   groups: readonly ResponseGroup[],
   isUp: (node: NodeId) => boolean,
@@ -177,13 +166,13 @@ export function tooFewUp(
 
 type UnmetLevel = Omit<Extract<Failure, { readonly kind: 'quorum-timeout' | 'replica-failure' }>, 'kind'>;
 
-/** It was sent, and too few nodes have answered well. */
+/** Returns the error for a request that was sent but got too few successful responses. */
 export function unmetLevel(responses: UnmetLevel): OperationError {
   const timedOut = responses.failures.some(({ reason }) => reason === 'timed-out');
   return new OperationError({ kind: timedOut ? 'quorum-timeout' : 'replica-failure', ...responses });
 }
 
-/** Like `requirementOf`, but throws OperationError for a level that is not valid. `field` names where the level came from. */
+/** Like `requirementOf`, but throws an OperationError that names `field` if the level is invalid. */
 export function requireLevel(
   strength: Strength,
   owners: readonly (readonly NodeId[])[],

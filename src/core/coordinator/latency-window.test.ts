@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { LatencyWindow } from './latency-window.ts';
 
-test('nothing is known before the first answer, and no percentile before the twentieth', () => {
+test('has no mean before the first sample and no percentile before the twentieth', () => {
   const window = new LatencyWindow();
   expect(window.smoothedMs).toBeUndefined();
   expect(window.percentile(0.95, 0)).toBeUndefined();
@@ -10,7 +10,7 @@ test('nothing is known before the first answer, and no percentile before the twe
   expect(new LatencyWindow().percentile(0.5, 100)).toBeUndefined();
 });
 
-test('the percentile is the sample that the fraction did not exceed', () => {
+test('computes percentiles by nearest rank', () => {
   const window = new LatencyWindow({ samplesMax: 100 });
   for (let i = 100; i >= 1; i--) window.add(i, 0);
   expect(window.percentile(0.95, 0)).toBe(95);
@@ -19,7 +19,7 @@ test('the percentile is the sample that the fraction did not exceed', () => {
   expect(window.percentile(0, 0)).toBe(1);
 });
 
-test('only the last samples count', () => {
+test('only the most recent samples count', () => {
   const window = new LatencyWindow({ samplesMax: 50, refreshEvery: 1 });
   for (let i = 0; i < 50; i++) window.add(1_000, 0);
   for (let i = 0; i < 50; i++) window.add(1, 0);
@@ -33,7 +33,7 @@ test('old samples are forgotten', () => {
   expect(window.percentile(0.95, 1_001)).toBeUndefined();
 });
 
-test('a computed percentile is kept for a while, then computed again', () => {
+test('caches a percentile for a while and then recomputes it', () => {
   const window = new LatencyWindow({ samplesMax: 64, refreshEvery: 32 });
   for (let i = 0; i < 64; i++) window.add(1, 0);
   expect(window.percentile(0.95, 0)).toBe(1);

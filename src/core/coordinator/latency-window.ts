@@ -1,24 +1,22 @@
 /**
- * How fast a peer has answered lately. The smoothed mean (with the weight of RFC 6298) helps to choose replicas, and a high
- * percentile of a short window shows when a hedged request is worth sending (Dean and Barroso, "The Tail at Scale", 2013).
+ * Tracks a peer's recent latency. The smoothed mean (weighted as in RFC 6298) ranks replicas. A high percentile over a short window
+ * determines when to hedge a request (Dean and Barroso, "The Tail at Scale", 2013).
  */
 
 import { assert } from '../assert.ts';
 
-/** What of the past counts. */
 export interface LatencyWindowOptions {
-  /** Samples kept. Default 256: enough for a 95th percentile, small enough to sort now and then. */
+  /** Defaults to 256, which is enough for a 95th percentile and cheap enough to sort periodically. */
   readonly samplesMax?: number;
-  /** Samples older than this are not counted, so that a slow spell is forgotten. Default 10 s. */
+  /** Older samples are ignored, so that a slow period is eventually forgotten. Defaults to 10 s. */
   readonly ageMsMax?: number;
-  /** The percentile is computed again after this many new samples. Default 256: it costs more than ten reads. */
+  /** The number of new samples before the percentile is recomputed, which costs more than ten reads. Defaults to 256. */
   readonly refreshEvery?: number;
 }
 
-/** Fewer than this say nothing about a tail. */
+/** The minimum number of samples for a meaningful tail estimate. */
 const samplesForPercentile = 20;
 
-/** Recent latencies of one peer. */
 export class LatencyWindow {
   readonly #samples: Float64Array;
   readonly #times: Float64Array;
@@ -31,14 +29,14 @@ export class LatencyWindow {
 
   constructor(options: LatencyWindowOptions = {}) {
     const samplesMax = options.samplesMax ?? 256;
-    assert(samplesMax >= 1, 'a latency window holds at least one sample');
+    assert(samplesMax >= 1, 'a latency window must hold at least one sample');
     this.#samples = new Float64Array(samplesMax);
     this.#times = new Float64Array(samplesMax);
     this.#ageMsMax = options.ageMsMax ?? 10_000;
     this.#refreshEvery = options.refreshEvery ?? 256;
   }
 
-  /** Notes that an answer took `latencyMs` and came at `nowMs` (monotonic). */
+  /** Records a sample. `nowMs` is monotonic. */
   add(latencyMs: number, nowMs: number): void {
     this.#samples[this.#next] = latencyMs;
     this.#times[this.#next] = nowMs;
@@ -49,17 +47,17 @@ export class LatencyWindow {
     if (this.#percentile !== undefined) this.#percentile.fresh++;
   }
 
-  /** The smoothed latency in milliseconds, `undefined` before the first sample. */
+  /** `undefined` before the first sample. */
   get smoothedMs(): number | undefined {
     return this.#smoothedMs;
   }
 
   /**
-   * The latency in milliseconds that `fraction` (0..1) of the window's answers did not exceed, `undefined` while there are
-   * fewer than 20 recent ones. May lag behind by `refreshEvery` samples.
+   * Returns the latency in milliseconds at `fraction` (0 to 1), or `undefined` if there are fewer than 20 recent samples. The
+   * result may lag by `refreshEvery` samples.
    */
   percentile(fraction: number, nowMs: number): number | undefined {
-    assert(fraction >= 0 && fraction <= 1, 'a percentile is a fraction between 0 and 1');
+    assert(fraction >= 0 && fraction <= 1, 'a percentile must be a fraction between 0 and 1');
     const known = this.#percentile;
     if (
       known !== undefined &&

@@ -4,10 +4,7 @@ import type { CausalContext, VersionedRecord } from '../causality/record.ts';
 import { nodeId, replicaId } from '../identity.ts';
 import { absentDigest, ReadCore, type ReadCoreOptions, type ReadStep } from './read-core.ts';
 
-/**
- * One letter is one write, of an actor of its own: "xy" is a record that holds both as siblings. The digest is the letters,
- * and "-" is nothing.
- */
+/** Each letter is a write by a different actor, so "xy" has two siblings. The letters are the digest, and "-" is no record. */
 function recordOf(letters: string): VersionedRecord | undefined {
   if (letters === '-') return undefined;
   let clock: VectorClock = [];
@@ -55,7 +52,7 @@ function showStep(step: ReadStep): string {
 }
 
 interface Shape extends Partial<ReadCoreOptions> {
-  /** The candidates, which are all homes there are. */
+  /** The candidates, which are all of the key's replicas. */
   readonly nodes?: string;
   readonly required?: number;
   readonly restoreResponses?: number;
@@ -77,8 +74,8 @@ function coreOf(options: Shape = {}): ReadCore {
 }
 
 /**
- * A scenario, line by line: an event, an arrow, the steps that follow it. `A: xy` a record, `A# xy` a digest, `A! lost` a
- * failure, `A+` a confirmed repair, `hedge`, `weaken 1`.
+ * Plays a scenario. Each line has an event, an arrow and the expected steps. The events are `A: xy` (record), `A# xy` (digest), `A!
+ * lost` (failure), `A+` (acknowledged repair), `hedge` and `weaken 1`.
  */
 function play(core: ReadCore, scenario: string): void {
   for (const line of scenario.trim().split('\n')) {
@@ -94,7 +91,7 @@ function play(core: ReadCore, scenario: string): void {
       else if (event[1] === '#') core.responseDigest(node, digestOf(text));
       else if (event[1] === '!') core.failed(node, text as 'lost');
       else if (event[1] === '+') core.repaired(node);
-      // As the shell does: after a repair the next step may be an answer already.
+      // Like `ReadRun`, step again after a repair, because the result may already be available.
       let step: string;
       do {
         step = showStep(core.step());
@@ -108,7 +105,7 @@ function play(core: ReadCore, scenario: string): void {
 const scenarios: readonly (readonly [string, Shape, string])[] = [
   ['digests agree', {}, 'start -> ask A/B\n A: x -> wait\n B# x -> answer x'],
   [
-    'what a repaired replica had answered need not be fetched from another',
+    'does not fetch a record that a repaired replica originally returned',
     { nodes: 'ABCD', required: 3 },
     `start -> ask A/BC
      A: x -> wait
@@ -120,7 +117,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      C+ -> answer xy`,
   ],
   [
-    'a replica that failed while its record and a repair were on their way does not count when its record comes',
+    'ignores the late record of a replica whose repair has failed',
     { nodes: 'ABCDE', required: 3 },
     `start -> ask A/BC
      A: x -> wait
@@ -133,34 +130,38 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      C: y -> wait
      E: x -> answer x`,
   ],
-  ['absence needs as many answers as presence', {}, 'start -> ask A/B\n A: - -> wait\n B# - -> answer -'],
   [
-    'a digest that differs is fetched, merged and repaired before the answer',
+    'an absent key needs as many responses as a present one',
+    {},
+    'start -> ask A/B\n A: - -> wait\n B# - -> answer -',
+  ],
+  [
+    'fetches, merges and repairs before responding when digests differ',
     {},
     'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B: y -> repair AB with xy, wait\n A+ -> wait\n B+ -> answer xy',
   ],
   [
-    'the one that holds nothing is repaired',
+    'repairs a replica that has no record',
     {},
     'start -> ask A/B\n A: - -> wait\n B# y -> ask B/\n B: y -> repair A with y, wait\n A+ -> answer y',
   ],
   [
-    'a failure is made up for by another replica',
+    'queries another replica after a failure',
     {},
     'start -> ask A/B\n A! lost -> ask C/\n B# x -> wait\n C: x -> answer x',
   ],
   [
-    'with nobody left to ask the level is unmet',
+    'the level is unmet when no replica is left to query',
     {},
     'start -> ask A/B\n A! lost -> ask C/\n C! lost -> unmet\n weaken 1 -> wait\n B# x -> ask B/\n B: x -> answer x',
   ],
   [
-    'a repair that failed costs the answer, and a third replica is asked',
+    'a failed repair discards the response of its replica and queries a third',
     {},
     'start -> ask A/B\n A: x -> wait\n B# - -> repair B with x, wait\n B! timed-out -> ask C/\n C: x -> answer x',
   ],
   [
-    'a replica that was repaired before a third one brought more is repaired again, and does not count until then',
+    'a repaired replica is repaired again, and does not count until then, if a third has newer data',
     {},
     `start -> ask A/B
      A: x -> wait
@@ -173,7 +174,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      A+ -> answer xyz`,
   ],
   [
-    'a repair on its way when a hedged answer brings more does not count for more than was sent',
+    'an in-flight repair counts only for the record it sent if a hedged response adds data',
     {},
     `start -> ask A/B
      A: x -> wait
@@ -185,12 +186,12 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      C+ -> answer xz`,
   ],
   [
-    'nobody waits for a repair that the level does not need',
+    'does not wait for a repair that the level does not require',
     {},
     'start -> ask A/B\n hedge -> ask C/\n A: x -> wait\n C: - -> repair C with x, wait\n B# x -> answer x',
   ],
   [
-    'the record read only by digest is fetched when the one asked for it fails',
+    'fails when only a digest remains and no replica is left to query',
     {},
     'start -> ask A/B\n A! lost -> ask C/\n C! lost -> unmet',
   ],
@@ -200,23 +201,23 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
     'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B! record-damaged -> ask C/\n C: x -> repair B with x, answer x',
   ],
   [
-    'a damaged replica is restored only from enough intact ones',
+    'restores a corrupt replica only from enough intact replicas',
     { required: 1, restoreResponses: 2 },
     'start -> ask A/\n A! record-damaged -> ask B/\n B: x -> answer x',
   ],
   [
-    'one copy: what is damaged is an error, not an absence',
+    'with a single replica, a corrupt record is an error rather than an absent key',
     { nodes: 'A', required: 1, restoreResponses: 0 },
     'start -> ask A/\n A! record-damaged -> unmet',
   ],
-  ['fewer candidates than answers needed', { nodes: 'A' }, 'start -> unmet'],
+  ['fewer candidates than required responses', { nodes: 'A' }, 'start -> unmet'],
   [
-    'below quorum nothing is repaired first',
+    'does not repair before responding below QUORUM',
     { required: 1, blockingRepair: false },
     'start -> ask A/\n A: x -> answer x',
   ],
   [
-    'answers that nobody waits for change nothing',
+    'ignores unexpected responses',
     {},
     `start -> ask A/B
      C: x -> wait
@@ -228,7 +229,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      B! lost -> answer x`,
   ],
   [
-    'a replica that sends digests in place of its record is not asked for ever',
+    'stops querying a replica that sends digests instead of its record',
     {},
     'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B# z -> ask C/\n C: x -> answer x',
   ],
@@ -238,7 +239,7 @@ for (const [name, options, scenario] of scenarios) {
   test(name, () => play(coreOf(options), scenario));
 }
 
-test('with a context to reach everybody is asked before giving up, and no further than needed', () => {
+test('queries all replicas for min_context before giving up, and stops once it is covered', () => {
   const record = recordOf('z') as VersionedRecord;
   const minContext: CausalContext = { clock: record.clock, dots: [], writtenAt: 0 };
   const options = { required: 1, blockingRepair: false, minContext };
@@ -250,7 +251,7 @@ test('with a context to reach everybody is asked before giving up, and no furthe
   );
 });
 
-test('the report counts those that held the answer when they were asked', () => {
+test('the report counts the replicas whose original response matched the result', () => {
   const core = coreOf();
   play(
     core,
@@ -264,7 +265,7 @@ test('the report counts those that held the answer when they were asked', () => 
   expect(core.behind()).toEqual([]);
 });
 
-test('background repair is owed to those that lack something and are not being repaired', () => {
+test('stale replicas with no repair in flight need background repair', () => {
   const core = coreOf({ required: 1, blockingRepair: false });
   play(core, 'start -> ask A/\n hedge -> ask B/\n A! record-damaged -> wait\n B: x -> answer x');
   expect(core.behind()).toEqual(['A']);

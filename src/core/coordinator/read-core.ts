@@ -1,11 +1,11 @@
 /**
- * The decision half of a quorum read. The shell says what each replica answered. The core says which replica to ask next, what
- * to fetch, which replica to repair, and what to answer. Compare riak_kv_get_core, and Cassandra's blocking read repair.
+ * The state machine of a quorum read. The caller reports each replica's response, and the core decides what to fetch, repair and
+ * return. Compare riak_kv_get_core and Cassandra's blocking read repair.
  *
- * - One replica is asked for the record, and the others for a digest of it.
- * - Each group of the level must have its answers (`ResponseGroup`).
- * - From a quorum upwards, replicas that lack something are repaired before the answer, until as many of each group hold the answer
- *   as the level needs. So two quorum reads in order never go back.
+ * - One replica is queried for the record and the others for its digest.
+ * - Each `ResponseGroup` must get its required responses.
+ * - At QUORUM and above, stale replicas are repaired until the result meets the level in each group. This makes quorum reads
+ *   monotonic.
  */
 
 import { assert } from '../assert.ts';
@@ -24,41 +24,36 @@ import {
 } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 
-/** A comparable name of a record's bytes. Equal digests: equal records. `absentDigest`: the replica holds nothing. */
+/** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */
 export type Digest = string;
 export const absentDigest: Digest = '';
 
 export type ReadStep =
   | { readonly kind: 'wait' }
-  /** Ask these replicas: some for the record, the others for a digest of it. */
   | { readonly kind: 'ask'; readonly records: readonly NodeId[]; readonly digests: readonly NodeId[] }
-  /** Write the merge to these replicas, and report back with `repaired` or `failed`. The next step may be the answer already. */
+  /** Write the merged record to these replicas, then call `repaired` or `failed`. The next step may already be `answer`. */
   | { readonly kind: 'repair'; readonly record: VersionedRecord; readonly nodes: readonly NodeId[] }
   | { readonly kind: 'answer'; readonly record: VersionedRecord | undefined }
   | { readonly kind: 'unmet' }
   | { readonly kind: 'context-not-reached' };
 
 export interface ReadCoreOptions {
-  /** Home replicas that are up, the best first. No other node is ever asked. */
+  /** The replicas that are up, in order of preference. No other node is queried. */
   readonly candidates: readonly NodeId[];
-  /** The answers needed. Absence is an answer like any other. */
+  /** The required responses. "No record" counts like any other response. */
   readonly groups: readonly ResponseGroup[];
-  /** Repair before answering: true from a quorum upwards. */
+  /** Whether to repair before responding. True at QUORUM and above. */
   readonly blockingRepair: boolean;
-  /** The answer must include this. */
+  /** A context that the result must cover. */
   readonly minContext: CausalContext | undefined;
   readonly policy: ConflictPolicy;
   readonly digestOf: (record: VersionedRecord) => Digest;
-  /**
-   * How many intact replicas must have answered before their merged record replaces a damaged one. `undefined`: damaged records
-   * stay.
-   */
+  /** The intact responses that are required to replace a corrupt record. If `undefined`, corrupt records are left alone. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
 }
 
 const none: readonly never[] = [];
 
-/** A record and its digest. */
 export interface Held {
   readonly record: VersionedRecord | undefined;
   readonly digest: Digest;
@@ -66,7 +61,7 @@ export interface Held {
 
 interface Response {
   readonly digest: Digest;
-  /** What the replica held when it was asked. `digest` changes with repairs. */
+  /** The digest of the replica's original response. `digest` changes with repairs. */
   readonly firstDigest: Digest;
   /** False while only the digest is known. */
   readonly full: boolean;
@@ -75,22 +70,22 @@ interface Response {
 
 export class ReadCore {
   readonly #options: ReadCoreOptions;
-  /** Replicas that were asked, as the bits of the candidates. */
+  /** The replicas that were queried, as a bitmask over the candidates. */
   #askedBits = 0;
-  /** Replicas that were asked and have not answered. The core ignores all others, so nothing counts twice. */
+  /** The replicas with an outstanding request. Responses from other replicas are ignored, so nothing counts twice. */
   #awaitedBits = 0;
-  /** Those of the awaited replicas whose digest is known and whose record is being fetched. */
+  /** The awaited replicas that have sent a digest and whose record is being fetched. */
   #fetchingBits = 0;
   #respondedBits = 0;
   #failedBits = 0;
   readonly #responses = new Map<NodeId, Response>();
-  /** This and the next three are created when they are needed, because most reads have none. */
+  /** This field and the next three are allocated lazily, because most reads don't need them. */
   #failures: ReplicaFailure[] | undefined;
-  /** Replicas whose record failed its checksum. That is no answer, but they get the merged record with every repair. */
+  /** The replicas whose record failed its checksum. They don't count as responses, but every repair includes them. */
   #corrupt: Set<NodeId> | undefined;
-  /** The record to which a damaged replica was restored. `undefined`: it failed to take it. */
+  /** The digest that each corrupt replica was restored to, or `undefined` if the restore failed. */
   #restored: Map<NodeId, Digest | undefined> | undefined;
-  /** The merged record that each replica was sent, until it confirms. A later answer may have changed the merge since. */
+  /** The unacknowledged repair that was sent to each replica. Later responses may have changed the merged record. */
   #repairing: Map<NodeId, Held> | undefined;
   #groups: readonly ResponseGroup[];
   #groupBits: readonly number[] | undefined;
@@ -99,13 +94,13 @@ export class ReadCore {
 
   constructor(options: ReadCoreOptions) {
     this.#options = options;
-    assert(options.candidates.length <= replicasMax, 'a key has at most 30 homes');
+    assert(options.candidates.length <= replicasMax, 'a key can have at most 30 replicas');
     this.#groups = options.groups;
     this.#groupBits = bitsOfGroups(options.groups, options.candidates);
     this.#blockingRepair = options.blockingRepair;
   }
 
-  /** A replica sent its record (`undefined`: it holds nothing). */
+  /** Handles a replica's record, which is `undefined` if the replica has none. */
   responseRecord(from: NodeId, record: VersionedRecord | undefined, digest: Digest): void {
     const bit = this.#endWait(from);
     if (bit === 0) return;
@@ -114,12 +109,11 @@ export class ReadCore {
     this.#merged = undefined;
   }
 
-  /** A replica sent only its digest. */
   responseDigest(from: NodeId, digest: Digest): void {
     const bit = this.#bitOf(from);
     if ((this.#awaitedBits & bit) === 0) return;
     if ((this.#fetchingBits & bit) !== 0) {
-      // The replica was asked for the record behind its digest and sent another digest. Asking again could go on for ever.
+      // The replica sent another digest instead of the requested record. Asking again could loop forever.
       this.failed(from, 'refused');
       return;
     }
@@ -130,7 +124,7 @@ export class ReadCore {
     this.#merged = undefined;
   }
 
-  /** The last question to a replica failed, either for its record or for a repair. */
+  /** Handles the failure of the latest read or repair request to a replica. */
   failed(from: NodeId, reason: ReplicaFailureReason): void {
     const rejectedRepair = this.#repairing?.delete(from) ?? false;
     if (rejectedRepair && this.#corrupt?.has(from)) {
@@ -139,7 +133,7 @@ export class ReadCore {
     }
     if (!rejectedRepair && this.#endWait(from) === 0) return;
     const bit = this.#bitOf(from);
-    // Its record may still be on its way. Nobody waits for it any more, and it does not count if it arrives.
+    // The replica's record may still be in flight. Stop waiting for it, and ignore it if it arrives.
     this.#awaitedBits &= ~bit;
     this.#fetchingBits &= ~bit;
     this.#responses.delete(from);
@@ -155,8 +149,8 @@ export class ReadCore {
   }
 
   /**
-   * A replica confirmed that it holds the merged record that it was sent, or `held`: the same without requests that it knew to be
-   * replaced. Then the other replicas are repaired with that.
+   * Handles an acknowledged repair. `held` is set if the replica dropped requests that it knew were superseded. The other replicas
+   * are then repaired with that record.
    */
   repaired(from: NodeId, held?: Held): void {
     const sent = this.#repairing?.get(from);
@@ -168,40 +162,40 @@ export class ReadCore {
     }
     const response = this.#responses.get(from);
     if (response === undefined) return;
-    // It holds what it was sent, but not what has been learned since. It gets that next.
+    // The replica has what it was sent, but not what later responses added. The next repair sends the rest.
     this.#responses.set(from, { ...(held ?? sent), firstDigest: response.firstDigest, full: true });
     this.#merged = undefined;
   }
 
-  /** Whether the node's record failed its checksum, so that a repair replaces it. */
+  /** Returns whether the node's record failed its checksum, in which case a repair replaces it. */
   isCorrupt(node: NodeId): boolean {
     return this.#corrupt?.has(node) === true;
   }
 
-  /** Whether enough intact replicas have answered for their merge to replace a damaged record of this node: see `restoreGroupsOf`. */
+  /** Returns whether enough intact replicas have responded to replace the node's corrupt record. See `restoreGroupsOf`. */
   canRestore(node: NodeId, restoreFrom: readonly ResponseGroup[]): boolean {
     const groups = restoreFrom.filter(({ nodes }) => nodes.includes(node));
     return lackingGroup(groups, (other) => this.#responses.has(other)) === undefined;
   }
 
-  /** Whether enough intact replicas of each group have answered. */
+  /** Returns whether enough intact replicas in each group have responded. */
   hasResponses(groups: readonly ResponseGroup[]): boolean {
     return lackingGroup(groups, (node) => this.#responses.has(node)) === undefined;
   }
 
-  /** Whether a replica holds the merge of all answers. */
+  /** Returns whether a replica has the merge of all responses. */
   holdsMerge(node: NodeId): boolean {
     return this.#responses.get(node)?.digest === this.#merge().digest;
   }
 
-  /** Settles for a weaker level that the request accepts. The answers so far count. */
+  /** Switches to a fallback level. Responses that were already received still count. */
   weaken(groups: readonly ResponseGroup[], blockingRepair: boolean): void {
     this.#groups = groups;
     this.#groupBits = bitsOfGroups(groups, this.#options.candidates);
     this.#blockingRepair = blockingRepair;
   }
 
-  /** Asks one more replica than the level needs, because an answer is slow. */
+  /** Queries one extra replica because a response is slow. */
   hedge(): ReadStep {
     const next = this.#unasked(1);
     return next.length === 0 ? { kind: 'wait' } : this.#ask(next);
@@ -231,10 +225,7 @@ export class ReadCore {
     return this.#blockingRepair ? this.#repair(merged) : { kind: 'answer', record: merged.record };
   }
 
-  /**
-   * Replicas that are known to hold less than the merged record, or something else, and are not being repaired. Background repair
-   * has to take care of them.
-   */
+  /** Returns the replicas that need background repair: they differ from the merged record and have no repair in flight. */
   behind(): readonly NodeId[] {
     const { digest } = this.#merge();
     const nodes: NodeId[] = [];
@@ -247,7 +238,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Replicas that held the answer when they were asked. */
+  /** The number of replicas whose original response matched the result. */
   get agreed(): number {
     const { digest } = this.#merge();
     let count = 0;
@@ -267,7 +258,7 @@ export class ReadCore {
     return this.#responses.size;
   }
 
-  /** What the first group that lacks answers needs, and how many it has. The first group of all, when none lacks any. */
+  /** The counts of the first group with too few responses, or of the first group if the level is met. */
   get shortfall(): { readonly required: number; readonly answered: number } {
     const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
     const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
@@ -283,7 +274,7 @@ export class ReadCore {
     return { kind: 'ask', records: first.slice(0, 1), digests: first.slice(1) };
   }
 
-  /** Nobody has the context yet. Asks everybody else, and gives up only when all have answered. */
+  /** No response covers `minContext` yet. Queries all remaining replicas and gives up only after all have responded. */
   #reach(): ReadStep {
     const rest = this.#unasked(this.#options.candidates.length);
     if (rest.length > 0) return this.#ask(rest);
@@ -292,9 +283,7 @@ export class ReadCore {
       : { kind: 'context-not-reached' };
   }
 
-  /**
-   * Sends the merged record to all replicas that lack it. Answers when as many hold it as the level needs, which may not be all.
-   */
+  /** Sends the merged record to all stale replicas. Completes as soon as enough replicas have it to meet the level. */
   #repair(merged: Held): ReadStep {
     const { record, digest } = merged;
     if (record === undefined) return { kind: 'answer', record };
@@ -317,18 +306,15 @@ export class ReadCore {
       for (const node of behind) this.#repairing.set(node, merged);
       return { kind: 'repair', record, nodes: behind };
     }
-    // Every replica that answered holds the merged record, is getting it, or has failed. So there is always a replica to wait for.
+    // Every replica that responded has the merged record, is receiving it, or has failed, so waiting can't deadlock.
     return this.#isMetBy(holderBits) ? { kind: 'answer', record } : { kind: 'wait' };
   }
 
-  /**
-   * The replicas whose record is needed although they sent only a digest: those whose digest differs, or one of them if no record
-   * came at all.
-   */
+  /** Returns one replica for each digest that matches none of the records received so far. */
   #toFetch(): NodeId[] {
     const known = new Set<Digest>();
     for (const response of this.#responses.values()) {
-      // A repaired replica holds more than it answered, and its answer is part of the merged record.
+      // A repaired replica's original record is part of the merged record, so its first digest is known too.
       if (response.full) known.add(response.digest).add(response.firstDigest);
     }
     const nodes: NodeId[] = [];
@@ -366,10 +352,7 @@ export class ReadCore {
     this.#restored.set(node, digest);
   }
 
-  /**
-   * The replicas to ask next, so that every group can have its answers: as few as possible, and the best first. `undefined`: too few are
-   * left.
-   */
+  /** Returns the fewest, most preferred replicas to query so that every group can be met, or `undefined` if too few remain. */
   #toAsk(promisedBits: number): readonly NodeId[] | undefined {
     const nodes: NodeId[] = [];
     let bits = promisedBits;
@@ -382,7 +365,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Of the replicas not asked yet, the first that is in most of the groups that lack answers when `bits` have answered. */
+  /** Returns the first unqueried replica that belongs to the most groups that `bits` does not satisfy. */
   #mostHelpful(bits: number): NodeId | undefined {
     const { candidates } = this.#options;
     let best: NodeId | undefined;
@@ -414,13 +397,13 @@ export class ReadCore {
     return this.#groupBits === undefined ? allBits : (this.#groupBits[at] as number);
   }
 
-  /** 0 for a node that is no candidate. */
+  /** Returns 0 if the node is not a candidate. */
   #bitOf(node: NodeId): number {
     const at = this.#options.candidates.indexOf(node);
     return at < 0 ? 0 : 1 << at;
   }
 
-  /** The bit of a replica that was awaited until now. 0 for all others. */
+  /** Stops waiting for a replica and returns its bit, or 0 if it was not awaited. */
   #endWait(node: NodeId): number {
     const bit = this.#bitOf(node) & this.#awaitedBits;
     this.#awaitedBits &= ~bit;
@@ -437,7 +420,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** A replica that is asked late is asked for the record, because a digest would only cost another round. */
+  /** Requests full records, because at this late stage a digest could cost another round trip. */
   #ask(nodes: readonly NodeId[]): ReadStep {
     this.#await(nodes);
     return { kind: 'ask', records: nodes, digests: [] };

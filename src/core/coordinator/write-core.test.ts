@@ -4,7 +4,7 @@ import { WriteCore, type WriteCoreOptions } from './write-core.ts';
 
 const replicas = ['A', 'B', 'C'].map(nodeId);
 
-/** A write that so many of the three homes must answer. */
+/** Creates a write to three replicas. */
 function coreOf({
   required,
   ...options
@@ -17,22 +17,22 @@ function coreOf({
   });
 }
 
-/** `A` acknowledges and has synced, `a` acknowledges only, `-A` fails, `end` expires; the result after each. */
+/** `A` is an fsynced acknowledgment, `a` an unsynced one, `-A` a failure and `end` the deadline. The result follows each. */
 const cases: readonly (readonly [string, { required: number; syncedOnly?: boolean }, string])[] = [
   ['one is enough', { required: 1 }, 'A done'],
   ['two of three', { required: 2 }, 'A wait, B done, C done'],
   ['a replica counts once', { required: 2 }, 'A wait, A wait, a wait, B done'],
-  ['nobody but a home counts', { required: 2 }, 'A wait, X wait, -Y wait, -Z wait, B done'],
-  ['unmet as soon as the silent are too few', { required: 2 }, 'A wait, -B wait, -C unmet'],
+  ['only replicas count', { required: 2 }, 'A wait, X wait, -Y wait, -Z wait, B done'],
+  ['unmet as soon as too few replicas remain', { required: 2 }, 'A wait, -B wait, -C unmet'],
   ['a replica fails once', { required: 2 }, 'A wait, -B wait, -B wait, -B wait, C done'],
-  ['the first word of a replica counts', { required: 2 }, '-A wait, A wait, B wait, -B wait, C done'],
+  ['only the first response counts', { required: 2 }, '-A wait, A wait, B wait, -B wait, C done'],
   ['all', { required: 3 }, 'A wait, B wait, C done'],
   ['all, and one fails', { required: 3 }, 'A wait, -B unmet'],
-  ['only what is on disk counts', { required: 2, syncedOnly: true }, 'A wait, b wait, C done'],
-  ['and too little of it is unmet', { required: 2, syncedOnly: true }, 'A wait, b wait, c unmet'],
-  ['without the condition both count', { required: 2 }, 'A wait, b done'],
-  ['the time is up', { required: 2 }, 'A wait, end unmet'],
-  ['the time is up after the level was met', { required: 1 }, 'A done, end done'],
+  ['only fsynced responses count', { required: 2, syncedOnly: true }, 'A wait, b wait, C done'],
+  ['unmet with too few fsyncs', { required: 2, syncedOnly: true }, 'A wait, b wait, c unmet'],
+  ['unsynced responses count by default', { required: 2 }, 'A wait, b done'],
+  ['the deadline passes', { required: 2 }, 'A wait, end unmet'],
+  ['the deadline passes after the level was met', { required: 1 }, 'A done, end done'],
 ];
 
 for (const [name, { required, syncedOnly = false }, scenario] of cases) {
@@ -48,7 +48,7 @@ for (const [name, { required, syncedOnly = false }, scenario] of cases) {
   });
 }
 
-test('says who failed and why, and how much is on disk', () => {
+test('reports failures with their reasons, and the number of fsyncs', () => {
   const core = coreOf({ required: 3 });
   core.acknowledged(nodeId('A'), true);
   core.failed(nodeId('B'), 'storage-failed');
@@ -65,7 +65,7 @@ test('says who failed and why, and how much is on disk', () => {
 
 const [A, B, C, D, E] = ['A', 'B', 'C', 'D', 'E'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId, NodeId];
 
-test('nobody stands in while the homes can make up the level, and as many as are lacking when they cannot', () => {
+test('uses fallback nodes only when the replicas cannot meet the level, and only as many as needed', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);
   core.failed(B, 'not-sent', true);
@@ -78,7 +78,7 @@ test('nobody stands in while the homes can make up the level, and as many as are
   expect([core.step().kind, core.acked, core.hinted]).toEqual(['done', 1, 1]);
 });
 
-test('a home that is believed to be down is not waited for, and its answer counts all the same', () => {
+test('does not wait for a replica that is presumed down, but counts its response', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E], down: [B, C] });
   core.acknowledged(A, true);
   expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
@@ -88,7 +88,7 @@ test('a home that is believed to be down is not waited for, and its answer count
   expect([core.step().kind, core.hinted]).toEqual(['done', 1]);
 });
 
-test('the next node is asked when one cannot stand in, and the level is unmet when there is none left', () => {
+test('tries the next fallback node after a failure, and is unmet when none is left', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);
   core.failed(B, 'lost', true);
@@ -104,7 +104,7 @@ test('the next node is asked when one cannot stand in, and the level is unmet wh
   expect(core.failures.map(({ node }) => node)).toEqual([B, C, D, E]);
 });
 
-test('a home that turned the record down has nobody to stand in: a hint would be turned down too', () => {
+test('a replica that rejected the record gets no fallback node, because it would reject the hint too', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E], down: [C] });
   core.acknowledged(A, true);
   core.failed(B, 'record-damaged');
@@ -113,14 +113,14 @@ test('a home that turned the record down has nobody to stand in: a hint would be
   expect(core.step().kind).toBe('unmet');
 });
 
-test('nobody is asked to stand in when the time is up', () => {
+test('uses no fallback node after the deadline', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);
   core.expire();
   expect([core.fallbackNodes(), core.step().kind]).toEqual([[], 'unmet']);
 });
 
-test('a home that answers although another node keeps a hint for it counts once, in whatever order the two come', () => {
+test('a replica with both an acknowledgment and a hint counts once, in either order', () => {
   const late = coreOf({ required: 3, fallbacks: [D], down: [C] });
   late.acknowledged(A, true);
   expect(late.fallbackNodes()).toEqual([{ fallback: D, target: C }]);
@@ -135,7 +135,7 @@ test('a home that answers although another node keeps a hint for it counts once,
   expect([early.acked, early.hinted]).toEqual([1, 0]);
 });
 
-test('a home that fails after another node has kept a hint for it gets no second one, which would count it twice', () => {
+test('a replica that fails after it has a hint gets no second hint, which would count it twice', () => {
   const core = coreOf({ required: 3, fallbacks: [D, E], down: [B] });
   core.acknowledged(A, true);
   expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
@@ -147,7 +147,7 @@ test('a home that fails after another node has kept a hint for it gets no second
   expect([core.acked, core.hinted, core.step().kind]).toEqual([1, 2, 'done']);
 });
 
-test('nobody is asked to keep a hint for a home that has answered since the first node was asked to', () => {
+test('does not retry the hint for a replica that has since responded', () => {
   const core = coreOf({ required: 3, fallbacks: [D, E], down: [B] });
   core.acknowledged(A, true);
   expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);

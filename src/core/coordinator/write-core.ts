@@ -1,10 +1,9 @@
 /**
- * Decides about a replicated write. The shell reports the answer of each home replica. This class says when enough have answered,
- * and which nodes have to stand in for homes that cannot answer (Dynamo, section 4.6: a sloppy quorum). Compare riak_kv_put_core:
- * add_result, enough, response.
+ * The state machine of a replicated write. The caller reports each replica's response. The core decides when the level is met and
+ * which fallback nodes to use (a sloppy quorum; Dynamo, section 4.6). Compare add_result, enough and response in riak_kv_put_core.
  *
- * - A home counts once in each group to which it belongs: by its own answer, or by the hint that another node keeps for it.
- * - The write is done when every group has the answers that it needs.
+ * A replica counts once in each of its groups, through either its own acknowledgment or a hint on a fallback node. The write is
+ * done when every group has its required responses.
  */
 
 import { assert } from '../assert.ts';
@@ -15,26 +14,23 @@ import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 export type WriteStep =
   | { readonly kind: 'wait' }
   | { readonly kind: 'done' }
-  /** The nodes that have not answered yet can no longer satisfy the level. What was sent may have been applied. */
+  /** The remaining nodes can't satisfy the level. The write may still have been applied. */
   | { readonly kind: 'unmet' };
 
 export interface WriteCoreOptions {
-  /** All nodes of the groups, each once. All of them are sent the record. */
+  /** All nodes of all groups, without duplicates. The record is sent to each of them. */
   readonly homes: readonly NodeId[];
-  /** The answers needed: see `Requirement`. */
+  /** See `Requirement`. */
   readonly groups: readonly ResponseGroup[];
-  /** True when only an fsynced answer counts. */
+  /** True if only fsynced acknowledgments count. */
   readonly syncedOnly: boolean;
-  /**
-   * With sloppy hand-off: the nodes that may stand in, best first. A hint that one of them has stored counts as the answer of its
-   * home.
-   */
+  /** For sloppy handoff, the fallback nodes in order of preference. A stored hint counts as its replica's response. */
   readonly fallbacks?: readonly NodeId[];
-  /** With sloppy hand-off: homes that are probably down. They may still answer, but nobody waits for them. */
+  /** For sloppy handoff, the replicas that are probably down. They may still respond, but the write doesn't wait for them. */
   readonly down?: readonly NodeId[];
 }
 
-/** A node that is asked to keep the record for an unreachable home. */
+/** A node that is asked to store a hint for an unreachable replica. */
 export interface FallbackNode {
   readonly fallback: NodeId;
   readonly target: NodeId;
@@ -42,31 +38,31 @@ export interface FallbackNode {
 
 const none: readonly never[] = [];
 
-/** Every write creates one of these, so lists are made only when something fails. */
+/** Every write creates an instance, so lists are allocated only on failure. */
 export class WriteCore {
   readonly #options: WriteCoreOptions;
-  /** See `bitsOfGroups`. Here and below, a home is the bit at its place in the list of homes. */
+  /** See `bitsOfGroups`. In all bitmasks, a replica's bit is its index in `homes`. */
   readonly #groupBits: readonly number[] | undefined;
-  /** Homes that have not answered yet. Only the first answer of each counts. */
+  /** The replicas that have not responded yet. Only a replica's first response counts. */
   #silentBits: number;
   #ackedBits = 0;
   #syncedBits = 0;
-  /** Homes that have not acknowledged the write, but for which another node keeps the record. */
+  /** The replicas that have not acknowledged the write but have a hint on a fallback node. */
   #hintedBits = 0;
   #downBits = 0;
   #failures: ReplicaFailure[] | undefined;
-  /** Homes that miss the write and have no stand-in yet, in the order in which they get one. */
+  /** The replicas that missed the write and have no fallback node yet, in the order in which they get one. */
   #missing: NodeId[] | undefined;
-  /** For each stand-in, the home for which it was asked to keep a hint. */
+  /** The target replica of each pending request to a fallback node. */
   #fallbackNodes: Map<NodeId, NodeId> | undefined;
-  /** The same homes as bits. */
+  /** The same target replicas as a bitmask. */
   #askedBits = 0;
   #nextFallback = 0;
 
   constructor(options: WriteCoreOptions) {
     this.#options = options;
     const { homes: replicas, groups, down = none } = options;
-    assert(replicas.length <= replicasMax, 'a key has at most 30 homes');
+    assert(replicas.length <= replicasMax, 'a key can have at most 30 replicas');
     this.#silentBits = 2 ** replicas.length - 1;
     this.#groupBits = bitsOfGroups(groups, replicas);
     if (down.length > 0) {
@@ -75,7 +71,6 @@ export class WriteCore {
     }
   }
 
-  /** A home replica holds the record. */
   acknowledged(node: NodeId, synced: boolean): void {
     if (this.#options.syncedOnly && !synced) {
       this.failed(node, 'not-synced');
@@ -85,12 +80,12 @@ export class WriteCore {
     if (bit === 0) return;
     this.#ackedBits |= bit;
     if (synced) this.#syncedBits |= bit;
-    // The hint for this home no longer counts. Otherwise the home would count twice.
+    // Stop counting the replica's hint, or the replica would count twice.
     this.#hintedBits &= ~bit;
     this.#forget(node);
   }
 
-  /** `canBeHinted`: a hint would bring the home what it misses. */
+  /** `canBeHinted` is true if a hint could deliver the write to the replica. */
   failed(node: NodeId, reason: ReplicaFailureReason, canBeHinted = false): void {
     const bit = this.#firstResponse(node);
     if (bit === 0) return;
@@ -103,8 +98,8 @@ export class WriteCore {
   }
 
   /**
-   * The nodes to ask now to keep the record, each for another home. There are as many as the groups lack when the remaining homes
-   * cannot satisfy the level. Each pair is returned once. Report the result of each with `stoodIn` or `fallbackFailed`.
+   * Returns the fallback nodes to contact now, each for a different replica: as many as the groups need if the remaining replicas
+   * can't meet the level. Each pair is returned once. Report each result with `stoodIn` or `fallbackFailed`.
    */
   fallbackNodes(): readonly FallbackNode[] {
     const { fallbacks = none } = this.#options;
@@ -122,7 +117,7 @@ export class WriteCore {
     }
   }
 
-  /** The node keeps the record durably for an unreachable home. */
+  /** Records that the fallback node has durably stored its hint. */
   stoodIn(fallback: NodeId): void {
     const target = this.#endFallback(fallback);
     if (target !== undefined) this.#hintedBits |= this.#bitOf(target) & ~this.#ackedBits;
@@ -132,13 +127,13 @@ export class WriteCore {
     const target = this.#endFallback(fallback);
     if (target === undefined) return;
     this.#noteFailure(fallback, reason);
-    // The home may have answered by itself meanwhile.
+    // The replica itself may have acknowledged the write by now.
     if ((this.#ackedBits & this.#bitOf(target)) !== 0) return;
     this.#missing ??= [];
     this.#missing.unshift(target);
   }
 
-  /** The time is up. Homes that have not answered no longer count. */
+  /** Marks all outstanding requests as timed out. */
   expire(): void {
     for (const node of this.#options.homes) this.failed(node, 'timed-out');
     for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)])
@@ -158,8 +153,7 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // If a home has not answered, both the home and its stand-in are counted. That is too optimistic until one of the two has
-      // answered.
+      // This counts both a silent replica and its fallback node, which is optimistic until one of them responds.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
@@ -167,12 +161,12 @@ export class WriteCore {
     return isMet ? { kind: 'done' } : { kind: 'wait' };
   }
 
-  /** True once every home has answered or failed: nothing more will come. */
+  /** True once every replica has responded or failed. */
   get settled(): boolean {
     return this.#silentBits === 0;
   }
 
-  /** What the first group that lacks answers needs, and how many it has. The first group of all, when none lacks any. */
+  /** The counts of the first group with too few responses, or of the first group if the level is met. */
   get shortfall(): { readonly required: number; readonly answered: number } {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
@@ -182,7 +176,7 @@ export class WriteCore {
       if (responded < responses) return { required: responses, answered: responded };
       shortfall ??= { required: responses, answered: responded };
     }
-    assert(shortfall !== undefined, 'a level needs a group');
+    assert(shortfall !== undefined, 'a level must have at least one group');
     return shortfall;
   }
 
@@ -190,12 +184,12 @@ export class WriteCore {
     return countBits(this.#ackedBits);
   }
 
-  /** Of those acknowledged, how many had fsynced. */
+  /** The number of acknowledgments that were fsynced. */
   get synced(): number {
     return countBits(this.#syncedBits);
   }
 
-  /** Nodes that keep the record for a home that is away, each for another home. */
+  /** The number of unavailable replicas that have a hint on a fallback node. */
   get hinted(): number {
     return countBits(this.#hintedBits);
   }
@@ -205,9 +199,8 @@ export class WriteCore {
   }
 
   /**
-   * Removes a home from the list of those that miss the write: the one whose hint helps most of the groups that lack answers. A
-   * group lacks answers if those that it has and those that are still expected are too few. Homes that are probably down are not
-   * expected to answer.
+   * Removes and returns the missing replica whose hint would help the most groups that are short of responses. A group is short if
+   * its received and expected responses don't meet the level. Replicas that are probably down are not expected to respond.
    */
   #takeMissing(): NodeId | undefined {
     const { groups } = this.#options;
@@ -230,7 +223,7 @@ export class WriteCore {
     return best < 0 ? undefined : this.#missing?.splice(best, 1)[0];
   }
 
-  /** The home for which this node was asked to keep a hint. The request has ended. */
+  /** Ends the request to a fallback node and returns its target replica. */
   #endFallback(fallback: NodeId): NodeId | undefined {
     const target = this.#fallbackNodes?.get(fallback);
     if (target === undefined) return undefined;
@@ -239,7 +232,7 @@ export class WriteCore {
     return target;
   }
 
-  /** 0 for a node that is no home. */
+  /** Returns 0 if the node is not a replica. */
   #bitOf(node: NodeId): number {
     const at = this.#options.homes.indexOf(node);
     return at < 0 ? 0 : 1 << at;
@@ -255,7 +248,7 @@ export class WriteCore {
     return this.#groupBits === undefined ? allBits : (this.#groupBits[at] as number);
   }
 
-  /** The bit of a home that had not answered until now. 0 for all other nodes. */
+  /** Marks a replica as having responded. Returns its bit, or 0 unless this is a replica's first response. */
   #firstResponse(node: NodeId): number {
     const bit = this.#bitOf(node) & this.#silentBits;
     this.#silentBits &= ~bit;

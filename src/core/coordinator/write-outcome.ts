@@ -1,7 +1,4 @@
-/**
- * The result of a write on the node that makes its version, and what it means to the client. The version is made by a home
- * replica, or by a node that keeps hints for unreachable homes. Both report the same results, and the coordinator passes them on.
- */
+/** The results of a write on the node that creates its version, which is a replica or a fallback node. */
 
 import type { Dot } from '../causality/clocks.ts';
 import type { MadeWrite, WriteDecision } from '../causality/coordinated-write.ts';
@@ -9,20 +6,20 @@ import { type CausalContext, siblingsOf, type VersionedRecord } from '../causali
 import type { Bucket } from '../layout/bucket.ts';
 import type { Failure } from './failure.ts';
 
-/** A version that this node made and stored, now or when the same request came before. */
+/** A version that this node created and stored, either now or during an earlier attempt of the same request. */
 export interface WrittenVersion extends Pick<MadeWrite, 'made'> {
   readonly kind: 'written';
   readonly dot: Dot;
-  /** What the writer has seen now. */
+  /** The writer's context after the write. */
   readonly context: CausalContext;
   readonly record: VersionedRecord;
-  /** The encoded record, as this node stores it and sends it to others. */
+  /** The encoded record, as stored and replicated. */
   readonly bytes: Uint8Array;
-  /** The request id was seen before: nothing new was written. */
+  /** True if the request ID was already known, so nothing new was written. */
   readonly replayed: boolean;
 }
 
-/** The write would break a rule. Nothing was stored. */
+/** The write would violate a condition or limit. Nothing was stored. */
 export interface RejectedWrite {
   readonly kind: 'refused';
   readonly why:
@@ -30,44 +27,43 @@ export interface RejectedWrite {
     | 'record-too-large'
     | 'context-too-large'
     | 'bucket-full';
-  /** What this node holds for the key. */
+  /** This node's current record for the key. */
   readonly record: VersionedRecord | undefined;
 }
 
-/** Nobody waited for the write any more when its turn came. Nothing was done. */
+/** The caller timed out while the write was queued. Nothing was stored. */
 export interface AbandonedWrite {
   readonly kind: 'abandoned';
 }
 
-/** This node's own disk failed. */
+/** The local disk failed. */
 export interface UnstoredWrite {
   readonly kind: 'storage-failed';
-  /** The write may be there again after a restart, from what reached the log. */
+  /** True if the write may have reached the log, so it could reappear after a restart. */
   readonly begun: boolean;
   readonly error: { readonly code: string; readonly message: string };
 }
 
-/** What this replica holds for the key failed its checksum. Nothing was stored: repair it from the peers first. */
+/** The local record failed its checksum and must be repaired from peers first. Nothing was stored. */
 export interface CorruptRecord {
   readonly kind: 'damaged';
 }
 
-/** The bound on the hints of this node is met. Nothing was stored. */
+/** This node's hint storage is full. Nothing was stored. */
 export interface HintsFull {
   readonly kind: 'full';
 }
 
-/** A result that may be reported when `stored` has resolved, because until then a crash could undo it. */
+/** A result that must not be reported until `stored` resolves, because a crash could undo it before then. */
 export interface Queued<Outcome> {
   readonly outcome: Outcome;
-  /** Rejects when the disk fails. `undefined`: there is nothing to wait for. */
+  /** Rejects if the disk fails. `undefined` if there is nothing to wait for. */
   readonly stored: Promise<void> | undefined;
 }
 
-/** What a home replica makes of a write. */
 export type CoordinatedWrite = WrittenVersion | RejectedWrite | UnstoredWrite | CorruptRecord;
 
-/** What a node makes of a write that it keeps as hints. `hinted`: for how many homes. */
+/** The result of a write that is stored as hints. `hinted` is the number of target replicas. */
 export type HintedWrite =
   | (WrittenVersion & { readonly hinted: number })
   | RejectedWrite
@@ -75,7 +71,7 @@ export type HintedWrite =
   | UnstoredWrite
   | HintsFull;
 
-/** How the client is told that its write was not made. */
+/** Converts an unsuccessful write to the failure that the client sees. */
 export function failureOfWrite(
   outcome: Exclude<CoordinatedWrite | HintedWrite, WrittenVersion>,
   bucket: Pick<Bucket, 'name' | 'siblingsMax'>,
@@ -95,11 +91,11 @@ export function failureOfWrite(
     }
     case 'damaged': {
       const problem =
-        'the record of this key is damaged on this node, and too few of its other replicas answered in time to restore it';
+        "the key's record on this node is corrupt, and too few other replicas responded in time to restore it";
       return { kind: 'storage-failed', outcome: 'not-applied', problem };
     }
     case 'full': {
-      const problem = 'the hints kept for absent replicas are full';
+      const problem = 'this node has no room for more hints for unavailable replicas';
       return { kind: 'overloaded', retryAfterMs: 1_000, problem };
     }
   }
@@ -111,28 +107,29 @@ function failureOfRejection(
 ): Failure {
   switch (why) {
     case 'key-exists':
-      return { kind: why, record, problem: 'the key exists, and the write asked to be refused then' };
+      return { kind: why, record, problem: 'the key already exists, and the blind write mode is REJECT' };
     case 'conflict':
-      return { kind: why, record, problem: 'the key was written to since the context was read' };
+      return { kind: why, record, problem: 'the key has changed since the context was read' };
     case 'too-many-siblings': {
       const siblings = siblingsOf(record);
-      const problem = `the key has ${siblings} siblings and the bucket's limit is ${bucket.siblingsMax}: resolve them with one put that carries the context`;
+      const problem = `the key has ${siblings} siblings and the bucket's limit is ${bucket.siblingsMax}; merge them and put the result with the context`;
       return { kind: why, record, problem };
     }
     case 'type-mismatch': {
       const isTyped = record?.state !== undefined && record.versions.length === 0;
       const problem = isTyped
-        ? 'the key holds a value that merges by itself, which only Update changes: delete it before you put another'
-        : 'the key holds a value that was put: delete it before you update the key';
+        ? 'the key holds a CRDT value, which only Update can change; delete the key before you use Put'
+        : 'the key holds a plain value, which Update cannot change; delete the key before you use Update';
       return { kind: why, record, problem };
     }
     case 'too-many-members': {
       const problem =
-        'the value would have more members and fields than data_types.members_max allows: use several keys';
+        'the value would have more members and fields than data_types.members_max allows; split it across several keys';
       return { kind: 'invalid', reason: 'too-large', field: 'record', problem };
     }
     case 'request-id-reused': {
-      const problem = 'this request id was used for another value: take a new one for each logical write';
+      const problem =
+        'this request ID was already used for a different value; use a new ID for each logical write';
       return { kind: 'invalid', reason: why, field: 'options.request_id', problem };
     }
     case 'context-not-reached':
@@ -141,11 +138,11 @@ function failureOfRejection(
       return { kind: why, bucket: bucket.name };
     case 'record-too-large': {
       const problem =
-        'all siblings of the key together would exceed the record limit: resolve them with one put that carries the context';
+        'the combined size of the siblings would exceed the record size limit; merge them and put the result with the context';
       return { kind: 'invalid', reason: 'too-large', field: 'record', problem };
     }
     case 'context-too-large': {
-      const problem = 'the causal history of the key would exceed 4 KiB: write it under another name';
+      const problem = 'the causal history of the key would exceed 4 KiB; use a different key';
       return { kind: 'invalid', reason: 'too-large', field: 'record', problem };
     }
   }

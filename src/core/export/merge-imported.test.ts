@@ -19,7 +19,7 @@ const red = version(dot(1, 1), 'red');
 const blue = version(dot(2, 1), 'blue', { writtenAt: 6 });
 const siblings: VersionedRecord = { clock: [red.dot, blue.dot], versions: [red, blue] };
 
-test('what the key has seen since the export stays', () => {
+test('keeps writes that were made after the export', () => {
   const green = version(dot(1, 2), 'green', { clock: siblings.clock });
   const resolved = { clock: [green.dot, blue.dot], versions: [green] };
   expect(mergeImported(resolved, siblings, 'siblings')).toEqual({ kind: 'contained' });
@@ -27,14 +27,14 @@ test('what the key has seen since the export stays', () => {
   expect(mergeImported(siblings, structuredClone(siblings), 'siblings')).toEqual({ kind: 'contained' });
 });
 
-test('a bucket that keeps the last write gets one of the siblings', () => {
+test('a last-write-wins bucket keeps only one of the siblings', () => {
   expect(mergeImported(undefined, siblings, 'siblings')).toEqual({ kind: 'merge', record: siblings });
   const last = { clock: siblings.clock, versions: [blue] };
   expect(mergeImported(undefined, siblings, 'last-write-wins')).toEqual({ kind: 'merge', record: last });
   expect(mergeImported(last, siblings, 'last-write-wins')).toEqual({ kind: 'contained' });
 });
 
-test('a write that was changed by hand is refused where the key has it, and replicas stay equal', () => {
+test('rejects an edited write that the key already has, so that replicas do not diverge', () => {
   const changes: readonly Partial<Version>[] = [
     { value: Buffer.from('pink') },
     { value: undefined },
@@ -49,7 +49,7 @@ test('a write that was changed by hand is refused where the key has it, and repl
   }
 });
 
-test('the same write is the same where one side has closed the epochs that its writer had seen', () => {
+test('recognizes the same write if one side has compacted the epochs in its clock', () => {
   const seen = [dot(1, 3, 1), dot(1, 2, 2)];
   const open = { clock: [...seen, blue.dot], versions: [{ ...blue, clock: seen }] };
   const closed = {
@@ -60,8 +60,8 @@ test('the same write is the same where one side has closed the epochs that its w
   expect(mergeImported(open, closed, 'siblings')).toEqual({ kind: 'merge', record: closed });
 });
 
-test('a write is refused that the closed epochs of the key cover, though it never came', () => {
-  // The key is a copy. Its store has opened epoch 3 in it, and went on in epoch 1 where the copy came from.
+test('rejects a write that the compacted epochs cover but the key never had', () => {
+  // The key is a copy. Its store opened epoch 3 in the copy and continued epoch 1 in the original.
   const old = version(dot(1, 4), 'old');
   const copy = { clock: [dot(1, allWrites, 2), dot(1, 1, 3)], versions: [old] };
   const next = version(dot(1, 5), 'next', { clock: [old.dot], writtenAt: 8 });
@@ -69,13 +69,13 @@ test('a write is refused that the closed epochs of the key cover, though it neve
   expect(mergeImported(copy, exported, 'siblings')).toEqual({ kind: 'forgotten', dot: next.dot });
   expect(mergeImported(copy, exported, 'last-write-wins').kind).toBe('merge');
 
-  // Here a client has replaced it.
+  // Here a client has overwritten the value.
   const latest = version(dot(1, 2, 3), 'latest', { writtenAt: 9 });
   const replaced = { clock: [dot(1, allWrites, 2), latest.dot], versions: [latest] };
   expect(mergeImported(replaced, exported, 'siblings')).toEqual({ kind: 'contained' });
 });
 
-test('a record that was written by hand is refused with the field that is wrong', () => {
+test('rejects an invalid record and names the field', () => {
   const fieldOf = (record: VersionedRecord): string | undefined => recordProblem(record)?.field;
   expect(fieldOf(siblings)).toBeUndefined();
   expect(fieldOf({ clock: [dot(1, allWrites, lastEpoch)], versions: [red] })).toBeUndefined();

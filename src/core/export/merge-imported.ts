@@ -1,13 +1,12 @@
 /**
- * What becomes of a record that is imported. It was exported once, perhaps long ago or from another cluster, and it is merged with what a
- * quorum of replicas holds, as a repair merges records. So it may be imported twice, and while clients write the key.
+ * Merges an imported record, which may be old or from another cluster, with the record that a quorum of replicas holds. This is the
+ * same merge as in a repair, so a record can be imported twice or while clients write the key. Two cases are rejected:
  *
- * A file may have been changed by hand. If it gave another value to a write that the key has, replicas would keep whichever they met first, and
- * differ for ever. That is why such a record is refused.
- *
- * So is one with a write that the key's closed epochs cover (causality/closed-epochs.ts), though the key never had it. They are closed once all
- * writes are known that exist in the cluster, and a file is elsewhere. Stores also open an epoch in each copy of a key that they have written,
- * and go on in the old one in the key itself. A merge would drop the write, and even what it has superseded.
+ * - An edited file gives a different value to a write that the key already has. Each replica would keep the value that it saw
+ *   first, and the replicas would never converge.
+ * - The key's compacted epochs (causality/closed-epochs.ts) cover a write that the key never had. A merge would drop that write and
+ *   the versions it superseded. This can happen because compaction considers only writes within the cluster, not those in files. A
+ *   store also opens a new epoch in a copy of a key that it has written, while it continues the old epoch in the original.
  */
 
 import { covers, type Dot, emptyClock, joinClocks, sameClock, sameDot } from '../causality/clocks.ts';
@@ -22,24 +21,24 @@ import {
 import type { ConflictPolicy } from '../layout/bucket.ts';
 
 export type ImportDecision =
-  /** The replicas should hold this record. */
+  /** The replicas should store this record. */
   | { readonly kind: 'merge'; readonly record: VersionedRecord }
-  /** The replicas already hold all of it. */
+  /** The replicas already have the whole record. */
   | { readonly kind: 'contained' }
-  /** The key has the write with this dot, and it said something else. */
+  /** The key has a different write with the same dot. */
   | { readonly kind: 'differs'; readonly dot: Dot }
-  /** The key takes this write for a known one, and never had it. */
+  /** The key's clock covers this write, but the key never had it. */
   | { readonly kind: 'forgotten'; readonly dot: Dot };
 
 const nothing: VersionedRecord = { clock: emptyClock, versions: [] };
 
-/** `held`: what a quorum of replicas holds. */
+/** `held` is the merged record of a quorum of replicas. */
 export function mergeImported(
   held: VersionedRecord | undefined,
   imported: VersionedRecord,
   policy: ConflictPolicy,
 ): ImportDecision {
-  // The record may come from a bucket that keeps siblings, while this one keeps only the last write.
+  // The record may come from a bucket with siblings, while this bucket is last-write-wins.
   const record = mergeRecords(nothing, imported, policy);
   if (held === undefined) return { kind: 'merge', record };
   const dot = differingWrite(held, record);
@@ -52,7 +51,7 @@ export function mergeImported(
 }
 
 function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
-  // One of them may have closed epochs in its clock that the other has not.
+  // One record may have compacted epochs that the other has not.
   const clock = joinClocks(held.clock, imported.clock);
   const known = withoutClosed(held.versions, clock);
   return withoutClosed(imported.versions, clock).find((version) => {
@@ -62,8 +61,8 @@ function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
 }
 
 /**
- * Had the key had the write, it would hold one that came after it, and is therefore later. The file has not seen that one, because it would lack the
- * write, too.
+ * If the key had ever had the write, it would hold a later version that superseded it. The file can't have seen that version, or it
+ * would not contain the write either.
  */
 function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
   if (!hasClosed(held.clock)) return undefined;

@@ -1,7 +1,4 @@
-/**
- * Checks whether a record from a file may be stored. Replicas check each other's records when they decode them. This function
- * describes the problem for the person who has the file.
- */
+/** Validates an imported record. Decoding makes the same checks, but these messages are written for the user. */
 
 import {
   compareActors,
@@ -17,18 +14,21 @@ import type { Version, VersionedRecord } from '../causality/record.ts';
 import { isCounterInBounds } from '../causality/record-codec.ts';
 
 export interface RecordProblem {
-  /** In the names of the proto files. */
+  /** The field's path, using proto field names. */
   readonly field: string;
   readonly problem: string;
 }
 
-/** `undefined`: none. Whatever passes can be encoded and decoded again (record-codec.ts). */
+/** Returns `undefined` if the record is valid. A valid record can be encoded and decoded (record-codec.ts). */
 export function recordProblem({
   clock,
   versions,
 }: Pick<VersionedRecord, 'clock' | 'versions'>): RecordProblem | undefined {
   if (clock.length === 0)
-    return { field: 'clock', problem: 'is empty: without it, values that were replaced could come back' };
+    return {
+      field: 'clock',
+      problem: 'must not be empty, because overwritten values could reappear without it',
+    };
   const wrong = clockProblem(clock, 'clock');
   if (wrong !== undefined) return wrong;
   for (let index = 0; index < versions.length; index++) {
@@ -40,7 +40,7 @@ export function recordProblem({
     if (before !== undefined && compareDots(before.dot, version.dot) >= 0)
       return {
         field: `${field}.dot`,
-        problem: 'is out of order: versions ascend by replica, epoch and counter',
+        problem: 'is out of order; sort the versions by replica, epoch and counter',
       };
   }
   return undefined;
@@ -51,20 +51,27 @@ function versionProblem(
   known: VectorClock,
   field: string,
 ): RecordProblem | undefined {
-  if (!isName(dot) || !isCounterInBounds(dot)) return { field: `${field}.dot`, problem: 'names no write' };
+  if (!isName(dot) || !isCounterInBounds(dot))
+    return {
+      field: `${field}.dot`,
+      problem: 'is not a valid dot: its replica, epoch or counter is out of range',
+    };
   if (!covers(known, dot))
     return {
       field: `${field}.dot`,
-      problem: 'is not covered by the clock of the record, which covers all writes',
+      problem: 'is not covered by the clock of the record, which must cover every write',
     };
   const wrong = clockProblem(clock, `${field}.clock`);
   if (wrong !== undefined) return wrong;
   if (hasClosed(clock) || !clock.every((entry) => covers(known, entry)))
     return { field: `${field}.clock`, problem: 'is not covered by the clock of the record' };
   if (!Number.isSafeInteger(writtenAt) || writtenAt <= 0 || writtenAt > timeMicrosMax)
-    return { field: `${field}.written_at`, problem: 'is required: a time from 1970 to 2112' };
+    return {
+      field: `${field}.written_at`,
+      problem: 'is required and must be between the years 1970 and 2112',
+    };
   if (expiresAt !== undefined && (!Number.isSafeInteger(expiresAt) || expiresAt < 0))
-    return { field: `${field}.expire_time`, problem: 'must be a time from 1970 to 2255' };
+    return { field: `${field}.expire_time`, problem: 'must be between the years 1970 and 2255' };
   return undefined;
 }
 
@@ -73,18 +80,19 @@ function clockProblem(clock: VectorClock, field: string): RecordProblem | undefi
     const entry = clock[index] as Dot;
     const before = clock[index - 1];
     const at = `${field}.entries[${index}]`;
-    if (!isName(entry)) return { field: at, problem: 'names no write' };
+    if (!isName(entry)) return { field: at, problem: 'has a replica, epoch or counter that is out of range' };
     if (!isCounterInBounds(entry) && !isClosed(entry))
-      return { field: at, problem: 'has too large a counter' };
+      return { field: at, problem: 'has a counter that is too large' };
     if (before !== undefined && compareActors(before, entry) >= 0)
       return {
         field: at,
-        problem: 'is out of order: entries ascend by replica and epoch, each of them once',
+        problem:
+          'is out of order or duplicated; sort the entries by replica and epoch, and list each only once',
       };
     if (isClosed(entry) && before?.replica === entry.replica)
       return {
         field: at,
-        problem: 'stands for all earlier epochs of its replica, which are there beside it',
+        problem: 'is a compacted entry, so the clock must not list earlier epochs of the same replica',
       };
   }
   return undefined;
