@@ -4,7 +4,7 @@ import type { CausalContext, VersionedRecord } from '../causality/record.ts';
 import { nodeId, replicaId } from '../identity.ts';
 import { absentDigest, ReadCore, type ReadCoreOptions, type ReadStep } from './read-core.ts';
 
-/** Each letter is a write by a different actor, so "xy" has two siblings. The letters are the digest, and "-" is no record. */
+/** Each letter is a write by a different actor, so "xy" has two siblings. The letters are the digest, and "-" means absent. */
 function recordOf(letters: string): VersionedRecord | undefined {
   if (letters === '-') return undefined;
   let clock: VectorClock = [];
