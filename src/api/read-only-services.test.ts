@@ -170,7 +170,7 @@ test('a node allows 1,000 watches and rejects more until one ends', async () => 
     for await (const _ of first.topology.watchTopology({}, options)) shown++;
   });
   expect(rejected).toMatchObject({ code: 8, detail: { reason: 13, safeToRetry: true } });
-  expect(rejected.details).toContain('1,000 long streams are open on this node');
+  expect(rejected.details).toContain('limit of 1,000 long-lived streams');
   aborts[0]?.abort();
   await expect.poll(() => watched.viewListeners).toBe(999);
   ended.push(watch(first));

@@ -154,7 +154,7 @@ test('creates and updates a bucket with configuration file settings', async () =
 });
 
 test.each([
-  [{ name: 'sessions', settings: { ttl: '1' } }, 3, 'settings: ttl: no such field; known here: name'],
+  [{ name: 'sessions', settings: { ttl: '1' } }, 3, 'settings: ttl: no such field; valid fields: name'],
   [
     { name: 'sessions', settings: { siblings_max: '5' } },
     3,
@@ -165,7 +165,7 @@ test.each([
     9,
     'a bucket with 4 copies needs as many members, and the cluster has 3',
   ],
-  [{ name: 'Sessions', settings: {} }, 3, /^name: .* 1 to 64 of a-z/],
+  [{ name: 'Sessions', settings: {} }, 3, /^name: .* 1 to 64 lowercase/],
   [{ name: 'default', settings: {} }, 9, 'there is a bucket default already'],
 ])('rejects the new bucket %j', async (request, code, message) => {
   const failure = await failureOf((options: CallOptions) => client.createBucket(request, options));

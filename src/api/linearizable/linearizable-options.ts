@@ -65,10 +65,7 @@ const levels: ReadonlySet<ConsistencyLevel> = new Set([
 function checkStrength(strength: ReadOptions['strength']): void {
   if (strength === undefined || (strength.$case === 'consistency' && levels.has(strength.value))) return;
   const field = strength.$case === 'replicas' ? 'options.replicas' : 'options.consistency';
-  throw invalid(
-    field,
-    'is not supported with this value in a linearizable bucket; omit it or use the LINEARIZABLE level',
-  );
+  throw invalid(field, 'a linearizable bucket always uses the LINEARIZABLE level; omit this field');
 }
 
 export interface WriteChoices {

@@ -103,7 +103,7 @@ async function updateValue(
       isDeepStrictEqual(MergedValue.toJSON(body.value), MergedValue.toJSON(value));
     return isSame ? 'contained' : 'kept';
   }
-  // Omitting the TTL would apply the bucket's default, so write the maximum TTL and then remove it with a touch.
+  // Omitting the TTL would apply the bucket's default, so write the maximum TTL, which stays if the touch below fails.
   const isForEver = expiresAt === undefined && bucket.ttlMs !== undefined;
   const lifeMicros = isForEver ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);

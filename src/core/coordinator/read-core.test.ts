@@ -45,7 +45,7 @@ function showStep(step: ReadStep): string {
     case 'repair':
       return `repair ${step.nodes.join('')} with ${lettersOf(step.record)}`;
     case 'answer':
-      return `answer ${lettersOf(step.record)}`;
+      return `return ${lettersOf(step.record)}`;
     default:
       return step.kind;
   }
@@ -103,7 +103,7 @@ function play(core: ReadCore, scenario: string): void {
 }
 
 const scenarios: readonly (readonly [string, Shape, string])[] = [
-  ['digests agree', {}, 'start -> ask A/B\n A: x -> wait\n B# x -> answer x'],
+  ['digests agree', {}, 'start -> ask A/B\n A: x -> wait\n B# x -> return x'],
   [
     'does not fetch a record that a repaired replica originally returned',
     { nodes: 'ABCD', required: 3 },
@@ -114,7 +114,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      B: y -> repair ABC with xy, wait
      B+ -> wait
      A+ -> wait
-     C+ -> answer xy`,
+     C+ -> return xy`,
   ],
   [
     'ignores the late record of a replica whose repair has failed',
@@ -128,37 +128,37 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      D: x -> ask C/
      C! lost -> ask E/
      C: y -> wait
-     E: x -> answer x`,
+     E: x -> return x`,
   ],
   [
     'an absent key needs as many responses as a present one',
     {},
-    'start -> ask A/B\n A: - -> wait\n B# - -> answer -',
+    'start -> ask A/B\n A: - -> wait\n B# - -> return -',
   ],
   [
     'fetches, merges and repairs before responding when digests differ',
     {},
-    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B: y -> repair AB with xy, wait\n A+ -> wait\n B+ -> answer xy',
+    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B: y -> repair AB with xy, wait\n A+ -> wait\n B+ -> return xy',
   ],
   [
     'repairs a replica that has no record',
     {},
-    'start -> ask A/B\n A: - -> wait\n B# y -> ask B/\n B: y -> repair A with y, wait\n A+ -> answer y',
+    'start -> ask A/B\n A: - -> wait\n B# y -> ask B/\n B: y -> repair A with y, wait\n A+ -> return y',
   ],
   [
     'queries another replica after a failure',
     {},
-    'start -> ask A/B\n A! lost -> ask C/\n B# x -> wait\n C: x -> answer x',
+    'start -> ask A/B\n A! lost -> ask C/\n B# x -> wait\n C: x -> return x',
   ],
   [
     'the level is unmet when no replica is left to query',
     {},
-    'start -> ask A/B\n A! lost -> ask C/\n C! lost -> unmet\n weaken 1 -> wait\n B# x -> ask B/\n B: x -> answer x',
+    'start -> ask A/B\n A! lost -> ask C/\n C! lost -> unmet\n weaken 1 -> wait\n B# x -> ask B/\n B: x -> return x',
   ],
   [
     'a failed repair discards the response of its replica and queries a third',
     {},
-    'start -> ask A/B\n A: x -> wait\n B# - -> repair B with x, wait\n B! timed-out -> ask C/\n C: x -> answer x',
+    'start -> ask A/B\n A: x -> wait\n B# - -> repair B with x, wait\n B! timed-out -> ask C/\n C: x -> return x',
   ],
   [
     'a repaired replica is repaired again, and does not count until then, if a third has newer data',
@@ -171,7 +171,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      B! timed-out -> ask C/
      C: z -> repair AC with xyz, wait
      C+ -> wait
-     A+ -> answer xyz`,
+     A+ -> return xyz`,
   ],
   [
     'an in-flight repair counts only for the record it sent if a hedged response adds data',
@@ -183,12 +183,12 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      C: z -> repair AC with xz, wait
      B+ -> repair B with xz, wait
      A+ -> wait
-     C+ -> answer xz`,
+     C+ -> return xz`,
   ],
   [
     'does not wait for a repair that the level does not require',
     {},
-    'start -> ask A/B\n hedge -> ask C/\n A: x -> wait\n C: - -> repair C with x, wait\n B# x -> answer x',
+    'start -> ask A/B\n hedge -> ask C/\n A: x -> wait\n C: - -> repair C with x, wait\n B# x -> return x',
   ],
   [
     'fails when only a digest remains and no replica is left to query',
@@ -198,12 +198,12 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
   [
     'a replica whose record cannot be fetched no longer counts',
     {},
-    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B! record-damaged -> ask C/\n C: x -> repair B with x, answer x',
+    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B! record-damaged -> ask C/\n C: x -> repair B with x, return x',
   ],
   [
     'restores a corrupt replica only from enough intact replicas',
     { required: 1, restoreResponses: 2 },
-    'start -> ask A/\n A! record-damaged -> ask B/\n B: x -> answer x',
+    'start -> ask A/\n A! record-damaged -> ask B/\n B: x -> return x',
   ],
   [
     'with a single replica, a corrupt record is an error rather than an absent key',
@@ -214,7 +214,7 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
   [
     'does not repair before responding below QUORUM',
     { required: 1, blockingRepair: false },
-    'start -> ask A/\n A: x -> answer x',
+    'start -> ask A/\n A: x -> return x',
   ],
   [
     'ignores unexpected responses',
@@ -225,13 +225,13 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
      A: y -> wait
      A! lost -> wait
      B+ -> wait
-     B# x -> answer x
-     B! lost -> answer x`,
+     B# x -> return x
+     B! lost -> return x`,
   ],
   [
     'stops querying a replica that sends digests instead of its record',
     {},
-    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B# z -> ask C/\n C: x -> answer x',
+    'start -> ask A/B\n A: x -> wait\n B# y -> ask B/\n B# z -> ask C/\n C: x -> return x',
   ],
 ];
 
@@ -244,7 +244,7 @@ test('queries all replicas for min_context before giving up, and stops once it i
   const minContext: CausalContext = { clock: record.clock, dots: [], writtenAt: 0 };
   const options = { required: 1, blockingRepair: false, minContext };
   play(coreOf(options), 'start -> ask A/\n A: x -> ask BC/\n B: - -> wait\n C: x -> context-not-reached');
-  play(coreOf(options), 'start -> ask A/\n A: x -> ask BC/\n C: xz -> answer xz');
+  play(coreOf(options), 'start -> ask A/\n A: x -> ask BC/\n C: xz -> return xz');
   play(
     coreOf(options),
     'start -> ask A/\n A: x -> ask BC/\n B! lost -> wait\n C! lost -> context-not-reached',
@@ -255,7 +255,7 @@ test('the report counts the replicas whose original response matched the result'
   const core = coreOf();
   play(
     core,
-    'start -> ask A/B\n A: - -> wait\n B# x -> ask B/\n B: x -> repair A with x, wait\n A+ -> answer x',
+    'start -> ask A/B\n A: - -> wait\n B# x -> ask B/\n B: x -> repair A with x, wait\n A+ -> return x',
   );
   expect({ agreed: core.agreed, answered: core.answered, asked: core.asked }).toEqual({
     agreed: 1,
@@ -267,6 +267,6 @@ test('the report counts the replicas whose original response matched the result'
 
 test('stale replicas with no repair in flight need background repair', () => {
   const core = coreOf({ required: 1, blockingRepair: false });
-  play(core, 'start -> ask A/\n hedge -> ask B/\n A! record-damaged -> wait\n B: x -> answer x');
+  play(core, 'start -> ask A/\n hedge -> ask B/\n A! record-damaged -> wait\n B: x -> return x');
   expect(core.behind()).toEqual(['A']);
 });
