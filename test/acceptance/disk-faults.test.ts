@@ -33,7 +33,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
         const data = join(path, 'data');
         await mkdir(data);
         const outcome = await runWriter([process.execPath, writer, kind, data]);
-        expectFailStop(outcome, 'disk-full', 'Make room on the disk');
+        expectFailStop(outcome, 'disk-full', 'Free up disk space');
         await run('mount', ['-o', 'remount,size=64m', path]);
         await expectAcknowledged(kind, data, outcome.acknowledged);
       } finally {
@@ -58,7 +58,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
       const inject = `inject=${calls}:error=EIO:when=60`;
       const strace = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', `trace=${calls}`, '-e', inject];
       const outcome = await runWriter([...strace, process.execPath, writer, kind, path]);
-      expectFailStop(outcome, 'io-error', 'Look at the disk');
+      expectFailStop(outcome, 'io-error', 'Check the disk');
       await expectAcknowledged(kind, path, outcome.acknowledged);
     } finally {
       await rm(path, { recursive: true, force: true });

@@ -10,7 +10,7 @@ import { helloOf, type NetworkBed, Replica } from './network-bed.ts';
 export function handshakes(name: string, { harness, serve, link }: NetworkBed): void {
   describe(`${name}: handshakes`, () => {
     test.each<[string, Partial<Hello>, string]>([
-      ['another cluster', { clusterId: 'other' }, 'cluster ids differ: "other" on "n1", "test" on "n2"'],
+      ['another cluster', { clusterId: 'other' }, 'cluster IDs differ: "other" on "n1", "test" on "n2"'],
       [
         'another protocol',
         { protocolVersion: 2 },
@@ -20,7 +20,7 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       [
         'a duplicate node ID',
         { nodeId: 'n2' },
-        '"n2" is the id of the answering node too: two processes run with one node id',
+        '"n2" is also the ID of the responding node: two processes are running with the same node ID',
       ],
       [
         'another configuration',
@@ -65,7 +65,9 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       const told: string[] = [];
       link(route.address, { onRejected: (reason) => told.push(reason) });
       await harness.until(() => told.length === 1, 'the rejection');
-      expect(told[0]).toBe('a newer process of n1 is connected: two processes run with one node id');
+      expect(told[0]).toBe(
+        'a newer process of n1 is connected: two processes are running with the same node ID',
+      );
       expect(second.connected).toBe(true);
     });
   });
@@ -161,7 +163,9 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       await harness.until(() => second.connected, 'the copy to connect');
       const first = link(route.address, { hello: () => helloOf('n1', before) }, pauses);
       await harness.until(() => told.length === 1, 'the copy to be rejected');
-      expect(told[0]).toBe('a newer process of n1 is connected: two processes run with one node id');
+      expect(told[0]).toBe(
+        'a newer process of n1 is connected: two processes are running with the same node ID',
+      );
       expect(first.connected).toBe(true);
       expect(server.counters.superseded).toBe(1);
     });

@@ -221,7 +221,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         const restedMs = clock.monotonicMs() + 100;
         await harness.until(() => clock.monotonicMs() >= restedMs, 'a pause');
       }
-      expect(states[1]).toMatch(/has answered nothing for \d+ ms$/);
+      expect(states[1]).toMatch(/no response from .+ for \d+ ms$/);
       expect(outcomes.length).toBeGreaterThanOrEqual(2);
       replica.responding = true;
       await harness.until(() => peer.connected, 'the next connection');

@@ -109,7 +109,7 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
           $case: 'error',
           value: {
             kind: ReplicaError_Kind.KIND_WRONG_LAYOUT,
-            message: 'placed by layout 7, this node is at 8',
+            message: 'the call uses map version 7, but this node has version 8',
             layoutVersion: 8,
           },
         },
