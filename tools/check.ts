@@ -1,5 +1,5 @@
 /**
- * What CI checks, with the quick tests, one line a step, ending at the first failure with its output.
+ * Runs CI's static checks and the quick tests. It prints one line per step, and stops at the first failure.
  *
  *   npm run check                      all
  *   npm run check -- --without-tests   all but the tests and the simulation
@@ -16,12 +16,12 @@ import { checkGeneratedCode, checkProtoCompatibility } from './proto-checks.ts';
 
 interface Step {
   readonly name: string;
-  /** Runs the store: left out by `--without-tests`. */
+  /** True for steps that `--without-tests` skips. */
   readonly isTest?: boolean;
   readonly run: () => Promise<Outcome>;
 }
 
-/** The quick ones first. */
+/** The steps run in this order, with the fast ones first. */
 const steps: readonly Step[] = [
   {
     name: 'lock file',
@@ -32,9 +32,10 @@ const steps: readonly Step[] = [
   { name: 'proto compatibility', run: checkProtoCompatibility },
   { name: 'generated code', run: checkGeneratedCode },
   { name: 'types', run: command('tsc', '-p', '.') },
+  { name: 'type annotations', run: checkAnnotations },
   { name: 'types of core', run: command('tsc', '-p', 'src/core') },
   { name: 'types of client', run: command('tsc', '-p', 'clients/typescript') },
-  // What is packed runs on older versions of Node than the rest.
+  // The published client supports older versions of Node than the server.
   {
     name: 'build of client',
     run: command('tsc', '-p', 'clients/typescript/tsconfig.build.json', '--noEmit'),
@@ -54,7 +55,19 @@ function command(program: string, ...args: readonly string[]): () => Promise<Out
   return () => runTool(program, args, 300_000);
 }
 
-/** New seeds each time. Those that fail are told with the commands that show them again. */
+/** Exports need explicit types, except in the files that declare settings and metrics, whose types are derived. */
+async function checkAnnotations(): Promise<Outcome> {
+  const exempt = /^src\/(config\/settings|observe\/([a-z]+-)?metrics)\.ts\(/;
+  const args = ['-p', '.', '--isolatedDeclarations', '--pretty', 'false'];
+  const { exitCode, output } = await runCommand('tsc', args, { timeoutMs: 300_000 });
+  const errors = output.split('\n').filter((line) => /^\S/.test(line));
+  const isExpected = exitCode === 0 || errors.length > 0;
+  const missing = errors.filter((line) => !exempt.test(line));
+  if (isExpected && missing.length === 0) return { kind: 'passed' };
+  return { kind: 'failed', output: `${missing.join('\n')}\ntsc ${args.join(' ')}: exit code ${exitCode}\n` };
+}
+
+/** Uses new seeds each time. The output includes the command that replays each failed seed. */
 function simulate(): Promise<Outcome> {
   return runTool('node', ['test/simulation/tool/main.ts', '--seeds', '50', '--failures', '2'], 300_000);
 }

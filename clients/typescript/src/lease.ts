@@ -34,6 +34,8 @@ export interface AcquireOptions<Failure> {
   /** How long to keep trying. */
   readonly waitMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** Renews the lease before returning it if the put was slow, for a caller that needs most of the TTL to be left. */
+  readonly renewsSlowPut?: boolean;
   /** Called for the first of a series of transient failures, if the wait continues. */
   readonly onFailing?: (failure: Failure) => void;
 }
@@ -93,7 +95,7 @@ export class Lease {
 /** Waits until the key is free and acquires it. Transient failures don't end the wait, and all others are thrown. */
 export async function acquireLease<Failure extends LeaseFailure>(
   key: LeaseKey<Failure>,
-  { ttlMs, waitMs, signal = new AbortController().signal, onFailing }: AcquireOptions<Failure>,
+  { ttlMs, waitMs, signal = new AbortController().signal, renewsSlowPut, onFailing }: AcquireOptions<Failure>,
 ): Promise<Lease | NotAcquired<Failure>> {
   const waitUntilMs = performance.now() + waitMs;
   /** An earlier put may have acquired the key. Retrying with its request ID finds out. */
@@ -109,8 +111,8 @@ export async function acquireLease<Failure extends LeaseFailure>(
     isUncertain = put !== 'held';
     if (put === 'held') return undefined;
     const nowMs = performance.now();
-    if (put === 'applied' && !isRetry && nowMs < putSentMs + ttlMs * renewAfter)
-      return new Lease(key, ttlMs, putSentMs);
+    const isSlow = renewsSlowPut === true && nowMs >= putSentMs + ttlMs * renewAfter;
+    if (put === 'applied' && !isRetry && !isSlow) return new Lease(key, ttlMs, putSentMs);
     // A replayed or slow response can arrive after the lease has ended, so only a touch proves that it is still held.
     const touch = await key.touch();
     isUncertain = touch === 'failed';

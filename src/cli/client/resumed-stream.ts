@@ -7,6 +7,8 @@ import { CallFailure } from './failure.ts';
 
 /** A stream fails if it has been interrupted for this long. */
 const interruptedMsMax = 60_000;
+/** The minimum wait after every endpoint has been tried, so that retries don't add load to a struggling cluster. */
+const retryMsMin = 500;
 
 interface ResumeOptions<Message> {
   readonly stop: AbortSignal;
@@ -46,7 +48,9 @@ export async function* resumedStream<Message>(
   }
 
   const retryAfterMs = (failure: CallFailure | undefined): number | undefined =>
-    stop.aborted || (failure !== undefined && !mayRetry) ? undefined : (failure?.retryAfterMs ?? 0);
+    stop.aborted || (failure !== undefined && !mayRetry)
+      ? undefined
+      : Math.max(retryMsMin, failure?.retryAfterMs ?? 0);
   while (!stop.aborted) {
     const { failure } = yield* reconnecting({ open: round, retryAfterMs }, interruptedMsMax, stop);
     if (failure !== undefined && !stop.aborted) throw failure;

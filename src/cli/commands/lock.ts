@@ -57,9 +57,11 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
     terminal.err(`warning: still waiting for the lock ${name} after an error: ${message}\n`);
   try {
     await watchdog.start();
-    const lease = await acquireLease(lock, { ttlMs, waitMs, onFailing }).catch((error: Error) => {
-      throw explained(error, flags);
-    });
+    const lease = await acquireLease(lock, { ttlMs, waitMs, renewsSlowPut: true, onFailing }).catch(
+      (error: Error) => {
+        throw explained(error, flags);
+      },
+    );
     if (!(lease instanceof Lease)) throw lease.failure ?? heldBy(name, lock.holder);
     return await runWhileHeld(lock, lease, watchdog, words, terminal);
   } finally {

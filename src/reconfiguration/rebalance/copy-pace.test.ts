@@ -54,6 +54,10 @@ test('an abort interrupts a long wait', async () => {
     { isUrgent: false },
     stop.signal,
   );
+  // The first batch doesn't wait, even at the lowest rate.
+  const first = pace.take(recordsPerTurn);
+  env.settle();
+  expect(await first).toBe(recordsPerTurn);
   let hasEnded = false;
   const taken = pace.take(1).then(() => {
     hasEnded = true;

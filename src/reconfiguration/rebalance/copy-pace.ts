@@ -4,9 +4,9 @@
  */
 
 import type { CopyRequest } from '../../core/cluster-map/copy-sources.ts';
-import { yieldToEventLoop } from '../../env/async.ts';
+import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
+import { sleep, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import { RateLimiter } from '../../env/rate-limiter.ts';
 
 export interface CopyPaceDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
@@ -31,7 +31,7 @@ const recordsPerTick = 128;
 
 export class CopyPace {
   readonly #deps: CopyPaceDependencies;
-  readonly #limiter: RateLimiter;
+  readonly #tokens: TokenBucket;
   readonly #signal: AbortSignal;
   #sample: { readonly atMs: number; readonly calls: number };
   /** Assumed true until the first measurement. */
@@ -46,7 +46,8 @@ export class CopyPace {
   ) {
     const { env, peers, keysPerSecond } = dependencies;
     this.#deps = dependencies;
-    this.#limiter = new RateLimiter(env, keysPerSecond * (isUrgent ? urgentFactor : usualFactor));
+    const ratePerSecond = keysPerSecond * (isUrgent ? urgentFactor : usualFactor);
+    this.#tokens = new TokenBucket({ ratePerSecond }, env.clock.monotonicMs());
     this.#signal = signal;
     this.#sample = { atMs: env.clock.monotonicMs(), calls: peers.clientCallsServed };
   }
@@ -64,9 +65,19 @@ export class CopyPace {
 
   async #refill(): Promise<void> {
     await yieldToEventLoop(this.#deps.env.timers);
-    if (this.#seesClients()) await this.#limiter.take(recordsPerTick, this.#signal);
+    await this.#waitForTokens();
     this.#budget = recordsPerTick;
     this.#refilling = undefined;
+  }
+
+  /** Waits in short steps, because the limit ends as soon as the clients go idle. */
+  async #waitForTokens(): Promise<void> {
+    const { clock, timers } = this.#deps.env;
+    while (this.#seesClients() && !this.#signal.aborted) {
+      const waitMs = this.#tokens.waitMs(clock.monotonicMs());
+      if (waitMs === 0) return this.#tokens.charge(recordsPerTick, clock.monotonicMs());
+      await sleep(timers, Math.min(waitMs, sampleMs), this.#signal);
+    }
   }
 
   #seesClients(): boolean {

@@ -89,9 +89,10 @@ export class UnownedRecords {
     const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));
     if (unowned.length === 0) return;
     const buckets = [...layout.classes].filter(([, ownerClass]) => unowned.includes(ownerClass));
+    const ownsNothing = buckets.length === layout.classes.size;
     await trees.emptied(partition, unowned, async () => {
       // Removing one range is cheaper than removing several.
-      if (buckets.length === layout.classes.size) await store.records.clear(partition);
+      if (ownsNothing) await store.records.clear(partition);
       else for (const [name] of buckets) await store.records.clear(partition, name);
     });
   }
