@@ -1,4 +1,4 @@
-/** Permissions of a cluster of three nodes: set up by commands while clients work, enforced by every node, and changed at any time. */
+/** Access control on a running cluster: configured through the CLI, enforced by every node, and changed while clients work. */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,7 @@ import { Client } from '../../clients/typescript/src/index.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
-/** One copy of each key, so that most writes are passed on to another node. */
+/** Each key has one replica, so most writes are forwarded to another node. */
 const buckets = [{ name: 'default', replication: 1 }];
 
 async function start(count: number, settings: object = {}): Promise<LocalNodes> {
@@ -19,7 +19,7 @@ async function start(count: number, settings: object = {}): Promise<LocalNodes> 
 
 type Run = (line: string, token?: string, node?: number) => Promise<CommandResult>;
 
-/** Runs `kindred`, on the first node if no other is named. */
+/** Runs `kindred` against the given node, or the first node by default. */
 const runnerOf =
   ({ nodes }: LocalNodes): Run =>
   (line, token, node = 0) =>
@@ -35,7 +35,7 @@ async function createIdentity(run: Run, name: string, role: string, token?: stri
   return out.trim();
 }
 
-test('a cluster goes from open to restricted access, and nobody locks everybody out', async () => {
+test('moves a cluster from open to enforced access, and rejects changes that would lock out the caller', async () => {
   const cluster = await start(3);
   const run = runnerOf(cluster);
   const ops = await createIdentity(run, 'ops', 'admin');
@@ -65,7 +65,7 @@ test('a cluster goes from open to restricted access, and nobody locks everybody 
       error: { code: 'PERMISSION_DENIED', outcome: 'not-applied', field: 'write:default' },
     });
     expect((await run('delete cart-1', app, node)).err).toContain('app lacks the permission delete:default');
-    // Whether there is such a bucket is nobody's business either.
+    // The error must not reveal whether the bucket exists.
     expect((await run('get cart-1 --bucket nobody', app, node)).err).toContain('read:nobody');
   }
   expect((await run('access whoami', app)).out).toBe('app: carts\npermissions are enforced\n');
@@ -75,7 +75,7 @@ test('a cluster goes from open to restricted access, and nobody locks everybody 
   expect((await run('token list', ops)).out).toMatch(/^[0-9a-f]{12} +app .* never$/m);
   expect((await run('status', ops)).out).toContain('n3');
 
-  // The storage format of permissions is newer than that of values that merge.
+  // Permissions use a newer storage format than CRDTs, so CRDT updates must still work.
   expect((await run('update visits --count 1', ops)).code).toBe(0);
 
   const [, id] = ops.split('_');
@@ -85,7 +85,7 @@ test('a cluster goes from open to restricted access, and nobody locks everybody 
   expect((await run('access', ops, 2)).err).toContain('it was revoked');
 });
 
-test('a pipeline is checked operation by operation, and its client can renew its token', async () => {
+test('authorizes each operation of a pipeline, and lets the client renew its token', async () => {
   const cluster = await start(1);
   const run = runnerOf(cluster);
   const address = cluster.nodes[0]?.address ?? '';
@@ -98,7 +98,7 @@ test('a pipeline is checked operation by operation, and its client can renew its
   expect((await run('access mode enforce', ops)).code).toBe(0);
   await pipeline.put('', 'k', 'enforced');
 
-  // The client renews its token, and the stream that was opened with the old one goes.
+  // When the token changes, the client replaces the stream that it opened with the old token.
   const old = token;
   token = (await run('token create app', ops)).out.trim();
   await run(`token revoke ${old.split('_')[1]}`, ops);
@@ -109,7 +109,7 @@ test('a pipeline is checked operation by operation, and its client can renew its
   await pipeline.close();
 });
 
-test('the audit log names who did what, and has no values', async () => {
+test('the audit log records identities and actions, but no values', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-audit-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(folder, 'audit.jsonl');
@@ -144,7 +144,7 @@ test('the audit log names who did what, and has no values', async () => {
   expect(metrics).toContain('kindred_identity_operations_total{identity="ops"} 2');
 });
 
-test('a full bucket refuses what would make it larger, and nothing else', async () => {
+test('a full bucket rejects only writes that would make it larger', async () => {
   const settings = { buckets: [{ name: 'default' }, { name: 'agreed', conflict_policy: 'linearizable' }] };
   const cluster = await start(3, settings);
   const run = runnerOf(cluster);
@@ -152,7 +152,7 @@ test('a full bucket refuses what would make it larger, and nothing else', async 
   const metrics = async (): Promise<string> => (await cluster.nodes[0]?.node.metrics.text()) ?? '';
   for (const bucket of ['default', 'agreed']) {
     const in_ = `--bucket ${bucket}`;
-    // It was there before the quota.
+    // This key is written before the quota is set.
     expect((await run(`put old ${value} ${in_}`)).code).toBe(0);
     expect((await run(`access quota ${bucket} --stored-bytes 5000`)).code).toBe(0);
     const stored = new RegExp(`kindred_bucket_stored_bytes\\{bucket="${bucket}"\\} 1\\d\\d\\d\\n`);
@@ -184,7 +184,7 @@ test('a full bucket refuses what would make it larger, and nothing else', async 
   expect(await metrics()).not.toContain('stored_bytes{bucket="default"}');
 });
 
-test('who has lost the last token gets in again on the machine of a node that trusts it', async () => {
+test('`trust_loopback` lets a local caller administer the cluster without a token', async () => {
   const cluster = await start(1, { access: { trust_loopback: true } });
   const run = runnerOf(cluster);
   expect((await run('access mode enforce')).code).toBe(0);

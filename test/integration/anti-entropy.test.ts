@@ -1,8 +1,7 @@
 /**
- * Replicas that differ and that nobody reads: anti-entropy alone makes them identical, and then leaves them alone.
+ * Anti-entropy alone brings divergent replicas in sync, and then stops repairing.
  *
- * Nothing here reads a key before it is to be equal: a read would repair it. `InspectKey` shows what each replica holds and
- * changes nothing.
+ * A read would repair the key, so these tests check replicas with `InspectKey`, which changes nothing.
  */
 
 import { createClient } from 'nice-grpc';
@@ -16,7 +15,7 @@ import { quickFlags, RealCluster, type RealNode, until } from '../support/cluste
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const intervalMs = 300;
 const keys = 60;
-/** No hints: what a replica misses only anti-entropy can bring. */
+/** Disables hints, so only anti-entropy can deliver missed writes. */
 const withoutHints = ['--set', 'hints.bytes_max=0', '--set', `anti_entropy.interval_ms=${intervalMs}`];
 
 function keyOf(index: number) {
@@ -33,7 +32,7 @@ async function putAll(node: RealNode, text: string, from = 0, to: number = keys)
   }
 }
 
-/** How many replicas of all keys hold exactly what the others hold. */
+/** Returns the number of keys whose replicas are identical. */
 async function identical(node: RealNode): Promise<number> {
   let count = 0;
   for (let index = 0; index < keys; index++) {
@@ -47,14 +46,13 @@ async function identical(node: RealNode): Promise<number> {
   return count;
 }
 
-/** What a node says of itself under this name. */
 async function gauge(node: RealNode, name: string): Promise<number> {
   const { gauges } = await node.diagnostics.getNodeStatus({});
   return gauges[name] ?? Number.NaN;
 }
 
 for (const engine of ['lsm', 'btree'] as const) {
-  test(`${engine}: a node that missed writes is made equal without a read, and then nothing is repaired any more`, {
+  test(`${engine}: syncs a node that missed writes without any reads, and then repairs nothing more`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
     await using cluster = await RealCluster.start({ engine, flags: [...quickFlags, ...withoutHints] });
@@ -87,7 +85,7 @@ for (const engine of ['lsm', 'btree'] as const) {
     expect(await kindred(first, 'repair', '--watch')).toMatchObject({
       repairs: ['n1', 'n2', 'n3'].map((node) => ({ node, state: 'done', counters: { keys_repaired: 0 } })),
     });
-    // A replica that does not answer in time is unknown, and a busy node looks at fewer keys.
+    // Poll, because a slow replica counts as unknown and a busy node samples fewer keys.
     await expect
       .poll(() => kindred(first, 'divergence'))
       .toMatchObject({
@@ -96,7 +94,7 @@ for (const engine of ['lsm', 'btree'] as const) {
   });
 }
 
-/** What a command that must end well prints. */
+/** Runs a command that must succeed, and returns its JSON output. */
 async function kindred(node: RealNode, ...args: readonly string[]): Promise<unknown> {
   let out = '';
   const terminal: Terminal = {
@@ -110,7 +108,7 @@ async function kindred(node: RealNode, ...args: readonly string[]): Promise<unkn
   return JSON.parse(out);
 }
 
-/** Waits until every node has compared with every other five times, in which nothing was repaired. */
+/** Waits for five exchanges between every pair of nodes, and checks that they repaired nothing. */
 async function fiveRounds({ nodes }: RealCluster): Promise<void> {
   const all = async (name: string): Promise<number[]> =>
     await Promise.all(nodes.map((node) => gauge(node, name)));

@@ -1,4 +1,4 @@
-/** A node remembers the layout that its data were written under, and refuses to serve them under one with other owners. */
+/** A node records the layout under which its data was written, and rejects a layout that assigns different replicas. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -25,7 +25,7 @@ afterEach(async () => {
 });
 
 test.each(['lsm', 'btree'] as const)(
-  'a changed zone, member list or number of copies (%s)',
+  'rejects a changed zone, member list or replication factor (%s)',
   async (engine) => {
     const ports = await freePorts(3);
     const config = ({ zone = 'b', members = 4, copies = 2 }) => {
@@ -56,12 +56,12 @@ node: n1
     await expect(start({ copies: 3 })).rejects.toMatchObject(
       rejected('buckets.default.replication (or cluster.replication) was 2 and is 3'),
     );
-    // The data were not touched.
+    // The rejected starts left the data intact.
     await start({});
   },
 );
 
-test('a node without data takes another layout together with the nodes of the former one', async () => {
+test('an empty node adopts a new layout only once the members of the old layout are up', async () => {
   const ports = await freePorts(9);
   const ids = ['n1', 'n2', 'n3'];
   const server = (id: string, weight: number): Conversation => {
@@ -91,7 +91,7 @@ test('a node without data takes another layout together with the nodes of the fo
 
   const waiting = server('n1', 5);
   await waiting.until((line) => line.includes('this node serves nobody until n2, n3 are up'), 0);
-  // Whoever stops it meanwhile does not have to wait with it.
+  // A waiting node must still stop promptly.
   await waiting.end('SIGTERM');
   expect(waiting.process.exitCode).toBe(0);
   expect(waiting.lines.some(serves)).toBe(false);
@@ -99,13 +99,13 @@ test('a node without data takes another layout together with the nodes of the fo
   const second = ids.map((id) => server(id, 5));
   await Promise.all(second.map((node) => node.until(serves, 0)));
   await Promise.all(second.map((node) => node.end('SIGTERM')));
-  // The new layout is theirs now: nobody waits for anybody.
+  // The nodes have adopted the new layout, so each one can start alone.
   const alone = server('n1', 5);
   await alone.until(serves, 0);
   await alone.end('SIGTERM');
 });
 
-/** Stores a record as the node does, without the other nodes that a put needs. */
+/** Writes a record directly to the store, because a put would need the other nodes. */
 async function storeRecord(kind: EngineKind): Promise<void> {
   const env = systemEnv();
   const engine = await openEngine({

@@ -1,4 +1,4 @@
-/** Four wired nodes follow a cluster map in which one of them leaves: what the others get, they find by comparing. */
+/** Four nodes follow a membership change that removes one of them. The others get their new partitions through anti-entropy. */
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -39,7 +39,7 @@ heartbeat: { interval_ms: 50 }\nstorage: { engine: memory }\nlog: { level: silen
   await until(async () => nodes.every(({ peers }) => names.every((name) => peers.isUp(nodeId(name)))));
 }
 
-/** The next map, in which `leaving` goes. Without a step it has gone. */
+/** Adopts the next map of the change that removes `leaving`. An undefined step completes the change. */
 function adopt({ layout }: NodeParts, step: ChangeStep | undefined): void {
   const { map } = layout;
   const before = map.change?.step === 'tidy' ? map.change.other : map.present;
@@ -57,7 +57,7 @@ async function compareAll({ antiEntropy }: NodeParts): Promise<readonly Exchange
   return outcomes;
 }
 
-test('next owners fill themselves by comparisons under the map that all have, and refuse the hints that the owners refuse', async () => {
+test('new replicas fill through anti-entropy under a shared map, and inherit the GC watermark that rejects old hints', async () => {
   await startNodes();
   const [first, , , last] = nodes as [NodeParts, NodeParts, NodeParts, NodeParts];
   const keys = Array.from({ length: 50 }, (_, i) => recordKeyOf('default', Buffer.from(`key ${i}`)));
@@ -83,12 +83,12 @@ test('next owners fill themselves by comparisons under the map that all have, an
     .placementFor(stableOwnerClass(3))
     .ownedPartitions(leaving)
     .find((id) => !first.layout.placementFor(stableOwnerClass(3)).isReplica(id, first.layout.self.id));
-  if (gained === undefined) throw new Error('the first node owns all that the last one does');
+  if (gained === undefined) throw new Error('the first node already replicates every partition of the last node');
   await last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
 
   adopt(first, 'copy');
   await until(async () => first.trees.ready(3));
-  // The others hear of the map by the first call that names it.
+  // The other nodes fetch the new map after the first request that refers to it.
   await until(async () => (await compareAll(first)).every(({ kind }) => kind === 'equal'));
   expect(nodes.map(({ layout }) => layout.version)).toEqual([2, 2, 2, 2]);
   for (const node of nodes) adopt(node, 'both');

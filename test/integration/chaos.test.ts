@@ -1,4 +1,4 @@
-/** The chaos runs in the smallest size: that the harness works, on whatever this machine allows. `npm run chaos` is the campaign. */
+/** Minimal chaos runs that check the harness, as far as this machine allows. `npm run chaos` runs the full campaign. */
 
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,7 +17,7 @@ const main = fileURLToPath(new URL('../chaos/main.ts', import.meta.url));
 const missing = await lookAtMachine();
 
 for (const name of ['partition-one-way', 'link-mixed', 'power-loss-all']) {
-  test(`one round of ${name}: nothing acknowledged is lost, and full service comes back`, {
+  test(`one round of ${name} loses no acknowledged write, and the cluster recovers fully`, {
     tags: 'slow',
   }, async (context) => {
     const kind = FAULT_KINDS.find((known) => known.name === name) as FaultKind;
@@ -42,7 +42,7 @@ for (const name of ['partition-one-way', 'link-mixed', 'power-loss-all']) {
   });
 }
 
-test('what a run that was killed leaves behind is removed by the next', { tags: 'slow' }, async (context) => {
+test('cleans up after a run that was killed', { tags: 'slow' }, async (context) => {
   const reason = missing.get('linux');
   if (reason !== undefined) return context.skip(reason);
   const run = spawn(process.execPath, [main, '--kind', 'kill-one', '--nodes', '3', '--rounds', '1']);
@@ -51,7 +51,7 @@ test('what a run that was killed leaves behind is removed by the next', { tags: 
     said += text.toString();
   });
   while (!said.includes('kill -9 of')) await once(run.stdout, 'data');
-  // Other tests may have runs, too.
+  // Other tests may have chaos runs of their own.
   const isOwn = (path: string): boolean =>
     readFileSync(join(path, 'owner'), 'utf8').startsWith(`${run.pid} `);
   const directory = serversBelow()
@@ -67,7 +67,7 @@ test('what a run that was killed leaves behind is removed by the next', { tags: 
   expect(serversBelow().filter((server) => server.directory === directory)).toEqual([]);
 });
 
-test('the command line refuses what it does not understand, and says what there is', () => {
+test('rejects invalid options and lists the valid values', () => {
   const problemOf = (...args: readonly string[]): string => {
     const parsed = parseChaosOptions(args);
     return parsed.kind === 'wrong' ? parsed.problem : parsed.kind;
@@ -86,7 +86,7 @@ test('the command line refuses what it does not understand, and says what there 
   });
 });
 
-/** Servers of chaos runs, and the directories that these belong to. */
+/** Returns the server processes of all chaos runs, each with its run directory. */
 function serversBelow(): readonly { readonly pid: number; readonly directory: string }[] {
   const lines = execFileSync('ps', ['-eo', 'pid,args', '-ww'], { encoding: 'utf8' }).split('\n');
   return lines.flatMap((line) => {

@@ -1,4 +1,4 @@
-/** The command line as people use it: `kindred dev` as a process with nodes as its children, and commands against it. */
+/** End-to-end tests of the CLI: `kindred dev` runs as a process with child nodes, and commands run against it. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { program } from '../support/clusters/program.ts';
 const folder = mkdtempSync(join(tmpdir(), 'kindred-cli-test-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** A `kindred` process, its output, and a way to wait for words in it. */
+/** A `kindred` process whose output is captured. */
 class Kindred {
   readonly process: ChildProcess;
   readonly ended: Promise<number | string>;
@@ -40,7 +40,7 @@ class Kindred {
     });
   }
 
-  /** Waits until the output after `from` matches. Rejects when the process ends before that. */
+  /** Waits until the output after `from` matches. Rejects if the process exits first. */
   async until(pattern: RegExp, from = 0): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const check = (): void => {
@@ -48,7 +48,7 @@ class Kindred {
         if (!pattern.test(this.output.slice(from)) && !over) return;
         this.waiting.delete(check);
         if (pattern.test(this.output.slice(from))) resolve();
-        else reject(new Error(`ended without ${pattern}:\n${this.output}`));
+        else reject(new Error(`exited without printing ${pattern}:\n${this.output}`));
       };
       this.waiting.add(check);
       check();
@@ -68,7 +68,7 @@ function start(args: readonly string[], options: { detached?: boolean } = {}): K
   return kindred;
 }
 
-/** Ends what a test started, also when it failed. */
+/** Stops the processes that a test started, even if the test failed. */
 async function endAll(): Promise<void> {
   for (const kindred of started.splice(0)) {
     if (kindred.process.exitCode === null) kindred.process.kill('SIGTERM');
@@ -84,7 +84,7 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-/** Waits until nobody listens on these ports any more: their processes are gone. */
+/** Waits until the ports are free, which means that their processes have exited. */
 async function untilFree(ports: readonly number[]): Promise<void> {
   await expect
     .poll(async () => (await Promise.all(ports.map(isFree))).every(Boolean), {
@@ -99,7 +99,7 @@ interface Response {
   readonly err: string;
 }
 
-/** A client command in this process: starting one for each would take most of the test's time. */
+/** Runs a client command in this process. Spawning a process per command would dominate the test's time. */
 async function run(endpoint: string, args: readonly string[], input = ''): Promise<Response> {
   let [out, err] = ['', ''];
   const stdin = new PassThrough();
@@ -124,7 +124,7 @@ async function run(endpoint: string, args: readonly string[], input = ''): Promi
   return { code, out, err };
 }
 
-describe('against a cluster of three', () => {
+describe('against a three-node cluster', () => {
   let base: number;
   let dev: Kindred;
   let endpoint: string;
@@ -141,7 +141,7 @@ describe('against a cluster of three', () => {
     await dev.ended;
   });
 
-  test('a value goes in and comes out, through any node', async () => {
+  test('reads a written value through any node', async () => {
     const put = await kindred('put', 'greeting', 'hello');
     expect(put.code).toBe(0);
     const context = put.out.trim();
@@ -162,7 +162,7 @@ describe('against a cluster of three', () => {
     expect((await kindred('get', 'greeting')).code).toBe(4);
   });
 
-  test('a pipe carries bytes unharmed', async () => {
+  test('preserves bytes through pipes and encodings', async () => {
     expect((await run(endpoint, ['put', 'piped', '-'], 'a\r\n\tb')).code).toBe(0);
     expect((await kindred('get', 'piped')).out).toBe('a\r\n\tb');
     expect((await kindred('put', 'QUJD', 'AAH/', '--base64', '--content-type', 'x/y')).code).toBe(0);
@@ -170,7 +170,7 @@ describe('against a cluster of three', () => {
     expect((await kindred('get', '414243', '--hex')).out).toBe('0001ff\n');
   });
 
-  test('two writers race, the siblings come back, and resolve makes one value of them', async () => {
+  test('concurrent writes create siblings, and resolve merges them', async () => {
     const seen = (await kindred('put', 'cart', 'milk')).out.trim();
     await kindred('put', 'cart', 'milk\neggs', '--context', seen);
     await kindred('put', 'cart', 'milk\nbread', '--context', seen);
@@ -191,7 +191,7 @@ describe('against a cluster of three', () => {
     expect((await kindred('resolve', 'cart')).err).toContain('nothing to resolve');
   });
 
-  test('a write sent twice with one request id counts once', async () => {
+  test('applies a write once if it is sent twice with the same request ID', async () => {
     const id = '0123456789abcdef0123456789abcdef';
     const first = await kindred('put', 'once', 'v', '--blind', 'add-sibling', '--request-id', id, '--json');
     const again = await kindred('put', 'once', 'v', '--blind', 'add-sibling', '--request-id', id, '--json');
@@ -200,7 +200,7 @@ describe('against a cluster of three', () => {
     expect((await kindred('get', 'once')).code).toBe(0);
   });
 
-  test('expiry: given, changed, and removed', async () => {
+  test('sets, changes and removes a TTL', async () => {
     expect((await kindred('put', 'brief', 'v', '--ttl', '1h')).code).toBe(0);
     const expiry = async (): Promise<string | null> =>
       (
@@ -215,7 +215,7 @@ describe('against a cluster of three', () => {
     await expect.poll(async () => (await kindred('get', 'brief')).code).toBe(4);
   });
 
-  test('inspect, locate and status see three nodes', async () => {
+  test('inspect, locate and status report three nodes', async () => {
     await kindred('put', 'seen', 'v', '--level', 'all');
     const inspect = JSON.parse((await kindred('inspect', 'seen', '--json')).out) as {
       replicas: { versions: unknown[] }[];
@@ -230,7 +230,7 @@ describe('against a cluster of three', () => {
     expect(status.code).toBe(0);
   });
 
-  test('bench: calls and pipelines', async () => {
+  test('bench runs with unary calls and with pipelines', async () => {
     const args = [
       'bench',
       '--duration',
@@ -250,7 +250,7 @@ describe('against a cluster of three', () => {
     }
   });
 
-  test('a node is killed and started again by typing so; ALL fails meanwhile, QUORUM does not', async () => {
+  test('kills and restarts a node from the prompt; ALL fails while it is down, but QUORUM succeeds', async () => {
     const before = dev.output.length;
     dev.type('kill n3');
     await dev.until(/n3 has ended: signal SIGKILL; to start it again type: start n3/, before);
@@ -270,14 +270,14 @@ describe('against a cluster of three', () => {
     await dev.until(/commands: kill n2/, before);
   });
 
-  test('a second cluster on the same ports is refused before anything starts', async () => {
+  test('rejects a second cluster on the same ports before starting any node', async () => {
     const second = new Kindred(['dev', '--port-base', String(base), '--ephemeral']);
     expect(await second.ended).toBe(4);
     expect(second.output).toContain(`${base} (clients of n1)`);
     expect(second.output).toContain(`--port-base ${base + 1000}`);
   });
 
-  test('a second server on the same data is refused with exit code 3', async () => {
+  test('a second server on the same data directory exits with code 3', async () => {
     const free = await freePortBase(1);
     const member = `n1@127.0.0.1:${free}:${free + 100}:${free + 200}`;
     const second = new Kindred([
@@ -293,14 +293,14 @@ describe('against a cluster of three', () => {
     expect(second.output).toContain('"level":"fatal"');
   });
 
-  test('a server whose port is in use ends with exit code 4', async () => {
+  test('a server whose port is in use exits with code 4', async () => {
     const free = await freePortBase(1);
     const member = `n1@127.0.0.1:${base}:${free + 100}:${free + 200}`;
     const second = new Kindred(['server', '--member', member, '--engine', 'memory']);
     expect(await second.ended).toBe(4);
   });
 
-  test('the data survive Ctrl-C and a new start; another number of nodes is refused', async () => {
+  test('keeps the data across Ctrl-C and a restart, and rejects a different node count', async () => {
     await kindred('put', 'kept', 'still here', '--level', 'all');
     dev.process.kill('SIGINT');
     expect(await dev.ended).toBe(0);
@@ -314,10 +314,10 @@ describe('against a cluster of three', () => {
   });
 });
 
-describe('the life of processes', { tags: 'slow' }, () => {
+describe('process lifecycle', { tags: 'slow' }, () => {
   afterEach(endAll);
 
-  test('no node outlives dev, even when it is killed', async () => {
+  test('no node outlives dev, even if dev is killed', async () => {
     const base = await freePortBase(2);
     const dev = start([
       'dev',
@@ -336,7 +336,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     await untilFree([base, base + 1, base + 100, base + 101, base + 200, base + 201]);
   });
 
-  test('Ctrl-C in the terminal, which reaches the whole process group, stops in order; --ephemeral leaves nothing', async () => {
+  test('shuts down cleanly on SIGINT to the process group, and --ephemeral leaves no data behind', async () => {
     const base = await freePortBase(2);
     const before = new Set(readdirSync(tmpdir()));
     const dev = start(['dev', '--nodes', '2', '--port-base', String(base), '--ephemeral'], {
@@ -353,7 +353,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     expect(existsSync(data)).toBe(false);
   });
 
-  test('a node that dies is reported with its exit, and not started again', async () => {
+  test('reports how a node exited, and does not restart it', async () => {
     const base = await freePortBase(3);
     const dev = start([
       'dev',
@@ -381,7 +381,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     ['--log-level', 'loud', 'log.level'],
     ['--data', 'x', '--ephemeral and --data are both given'],
   ])(
-    'what no node could start with is refused before one is started: %s %s',
+    'rejects invalid settings before starting any node: %s %s',
     async (flag, value, message) => {
       const base = await freePortBase(3);
       const dev = start(['dev', '--port-base', String(base), '--ephemeral', flag, value]);
@@ -391,11 +391,11 @@ describe('the life of processes', { tags: 'slow' }, () => {
     },
   );
 
-  test('dev ends with the exit code of the node that could not start', async () => {
+  test('dev exits with the code of the node that failed to start', async () => {
     const base = await freePortBase(1);
     const data = join(folder, 'unusable');
     mkdirSync(data);
-    // Where the node wants a directory there is a file.
+    // Put a file where the node expects its data directory.
     writeFileSync(join(data, 'n1'), 'in the way');
     const dev = start(['dev', '--nodes', '1', '--port-base', String(base), '--data', data]);
     expect(await dev.ended).toBe(3);
@@ -404,7 +404,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     expect(dev.output).not.toMatch(/smartctl| at async /);
   });
 
-  test('a data folder that cannot be used is told in one line', async () => {
+  test('reports an unusable data directory in one line', async () => {
     const base = await freePortBase(1);
     const file = join(folder, 'a-file');
     writeFileSync(file, '');
@@ -421,7 +421,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     }
   });
 
-  test('a second Ctrl-C removes what --ephemeral kept, and so does the next start after kill -9', async () => {
+  test('removes --ephemeral data on a second Ctrl-C, or on the next start after kill -9', async () => {
     const base = await freePortBase(1);
     const args = ['dev', '--nodes', '1', '--port-base', String(base), '--ephemeral'];
     const folderOf = (dev: Kindred): string => /\S*kindred-dev-\d+-[^/\s]+/.exec(dev.output)?.[0] as string;
@@ -442,7 +442,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     expect(existsSync(folderOf(dev))).toBe(false);
   });
 
-  test('a server drains on SIGTERM and ends with 0', async () => {
+  test('a server drains on SIGTERM and exits with code 0', async () => {
     const base = await freePortBase(1);
     const server = start([
       'server',
@@ -466,7 +466,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     expect(server.output).toContain('"msg":"stopped"');
   });
 
-  test.each(['bash', 'zsh', 'fish'])('completion for %s', async (shell) => {
+  test.each(['bash', 'zsh', 'fish'])('prints a completion script for %s', async (shell) => {
     const script = start(['completion', shell]);
     expect(await script.ended).toBe(0);
     expect(script.output).toContain('kindred');

@@ -1,4 +1,4 @@
-/** Three nodes whose key opens a new epoch with each write, as after an unclean end: its clock gets short again by itself. */
+/** Every write opens a new epoch, as it would after a crash. Vector clock compaction must keep the key's clock short. */
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -29,7 +29,7 @@ async function stop({ antiEntropy, trees, peers, store }: NodeParts): Promise<vo
   await store.close();
 }
 
-/** With an empty store. `joined`: the cluster map, if there is one. */
+/** Starts a node with an empty store, and with the cluster map `joined` if one is given. */
 async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
   const members = [1, 2, 3].map((index) => ({
     id: `n${index}`,
@@ -49,7 +49,7 @@ async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
     env: { ...systemEnv(), rarePath: (path: string) => path === 'epoch-not-continued' },
     network,
     openEngine: async () => openMemoryEngine(),
-    // No message here takes so long.
+    // The grace period is longer than any message delay in this test.
     epochClosing: { graceMs: 100, longClock: 2 },
     ...(joined !== undefined && { joined }),
   });
@@ -59,7 +59,7 @@ async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
   return parts;
 }
 
-/** A node gets an empty disk, and the cluster notes that the store it had is lost. */
+/** Restarts a node with an empty disk, and records its old store as lost in the cluster map. */
 async function replace(at: number): Promise<void> {
   const { layout, store } = nodes[at] as NodeParts;
   await stop(nodes[at] as NodeParts);
@@ -73,7 +73,7 @@ async function replace(at: number): Promise<void> {
   nodes[at] = await start(at + 1, next);
 }
 
-/** Through one node, which sends it to the others. */
+/** Coordinates a write on one node, and merges the record into the others. */
 async function write(at: number, value: number): Promise<void> {
   const { replica, records } = nodes[at] as NodeParts;
   for (let wait = replica.prepare(); wait !== undefined; wait = replica.prepare()) await wait;
@@ -95,7 +95,7 @@ async function write(at: number, value: number): Promise<void> {
     if (other !== nodes[at]) await other.records.merge(recordKey, written.bytes, how);
 }
 
-/** Of each node's record. Infinity: it has none yet. */
+/** Returns the context length on each node, or Infinity if the node has no record yet. */
 function contextLengths(): readonly number[] {
   return nodes.map(({ records }) => {
     const read = records.read(recordKey);
@@ -103,24 +103,24 @@ function contextLengths(): readonly number[] {
   });
 }
 
-/** The longest context after every node has read the key's partition again, whose turn comes once a week otherwise. */
+/** Rescans the key's partition on every node, which normally happens once a week. Returns the longest context length. */
 async function readAgain(): Promise<number> {
   for (const { trees, records } of nodes) await trees.rebuild(records.place(recordKey).partition);
   return Math.max(...contextLengths());
 }
 
-test('a key that nobody writes any more gets a short context on all nodes', { timeout: 60_000 }, async () => {
+test('compacts the context of an idle key on all nodes', { timeout: 60_000 }, async () => {
   for (const number of [1, 2, 3]) nodes.push(await start(number));
   for (let value = 0; value < 60; value++) await write(value % 3, value);
-  // Closing may have begun.
+  // The bound is loose because compaction may already have started.
   expect(Math.min(...contextLengths())).toBeGreaterThan(300);
   await expect.poll(readAgain, { timeout: 50_000 }).toBeLessThan(100);
   for (const { store } of nodes) expect(store.identity.writtenFormat).toBe(closedEpochsFormat);
-  // All of them have the same bytes, and so the same trees.
+  // All replicas must store the same bytes, so that their Merkle trees match.
   await expect.poll(() => new Set(contextLengths()).size).toBe(1);
 });
 
-test('a key is written through 10,000 unclean ends and 100 replaced stores, and its context stays short', {
+test('keeps the context of a key short through 10,000 crashes and 100 replaced stores', {
   timeout: 1_800_000,
   tags: ['slow'],
 }, async () => {

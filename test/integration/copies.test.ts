@@ -28,7 +28,7 @@ async function valuesOf({ keyValue }: StartedNode, name: string, options: typeof
   return values.sort().join();
 }
 
-/** While a key has one copy, nobody stands in for a node that a busy machine has kept silent for a moment. */
+/** Retries on UNAVAILABLE. With one replica, a key is unavailable whenever a busy machine briefly stalls its node. */
 async function untilAvailable<Result>(call: () => Promise<Result>): Promise<Result> {
   for (;;) {
     try {
@@ -39,7 +39,7 @@ async function untilAvailable<Result>(call: () => Promise<Result>): Promise<Resu
   }
 }
 
-test('keys stay whole and readable while their bucket gets three copies, and then two', async () => {
+test('keys stay intact and readable while the replication factor changes from one to three to two', async () => {
   const cluster = new MovingCluster({ cluster: { id: 'shop', partitions: 16, replication: 1 } });
   const places = await newPlaces();
   await cluster.startAll(places);
@@ -73,7 +73,7 @@ test('keys stay whole and readable while their bucket gets three copies, and the
   writing = false;
   await client;
 
-  // Each key has a quorum without the node that had the only copy of a third of them.
+  // Every key must have a quorum without n1, which was the only replica of a third of the keys.
   await cluster.stop('n1');
   const isWhole = async (node: StartedNode, options: typeof quorum | typeof all): Promise<void> => {
     for (let i = 0; i < written; i++) expect(await valuesOf(node, `k${i}`, options)).toBe(`v${i}`);

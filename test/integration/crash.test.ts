@@ -1,4 +1,4 @@
-/** Real processes, real disks: killed, stopped, wiped, their files damaged. `npm run crash` is the large form of the first two. */
+/** Kills, pauses and wipes real processes, and corrupts their files. `npm run crash` runs the first two tests at full size. */
 
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -15,7 +15,7 @@ const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const all = ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
 
 for (const engine of ['lsm', 'btree'] as const) {
-  test(`${engine}: kill -9 of one node under load, then of all: no acknowledged write is lost`, {
+  test(`${engine}: loses no acknowledged write when one node and then all nodes are killed under load`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
     const { wrong, acknowledged } = await runKillRounds({ engine, rounds: 1, seed, acknowledged: 150 });
@@ -23,18 +23,18 @@ for (const engine of ['lsm', 'btree'] as const) {
     expect(acknowledged).toBeGreaterThan(50);
   });
 
-  test(`${engine}: flipped bits in the files of a node: nothing damaged is served, its peers repair it`, {
+  test(`${engine}: a node with flipped bits in its files serves no corrupt data, and its peers repair it`, {
     tags: 'slow',
   }, async () => {
     const result = await runFlipRounds({ engine, flips: 8, seed, batchMax: 6 });
     expect(result.wrong).toEqual([]);
     expect(result.flips).toBeGreaterThanOrEqual(8);
-    // It would prove nothing if the flips had missed everything that matters.
+    // The test proves nothing unless some flips hit live data.
     expect(result.sound, JSON.stringify(result)).toBeLessThan(result.starts);
   });
 }
 
-test('buffered writes survive kill -9 of the process, though not of the machine', {
+test('buffered writes survive kill -9 of all nodes', {
   tags: 'slow',
 }, async () => {
   await using cluster = await RealCluster.start();
@@ -51,7 +51,7 @@ test('buffered writes survive kill -9 of the process, though not of the machine'
   expect(await writers.check(cluster.nodes[1] as RealNode, quorum)).toEqual([]);
 });
 
-test('SIGTERM drains; SIGSTOP for 5 s; a wiped disk: all under load, and nothing acknowledged is lost', {
+test('loses no acknowledged write under load through SIGTERM, a 5 s SIGSTOP and a wiped disk', {
   tags: 'slow',
 }, async () => {
   await using cluster = await RealCluster.start();
@@ -60,13 +60,13 @@ test('SIGTERM drains; SIGSTOP for 5 s; a wiped disk: all under load, and nothing
   writers.start();
   await acknowledgedMore(writers, 200);
 
-  // What is in flight is answered, new calls hear why, and the process exits with 0.
+  // The node finishes in-flight requests, rejects new ones with a reason, and exits with code 0.
   expect(await first.kill('SIGTERM')).toBe(0);
   await acknowledgedMore(writers, 100);
   first.start();
   await cluster.ready();
 
-  // Its sockets stay open and take what is sent: only time tells. The others go on meanwhile.
+  // A paused node's sockets stay open, so only timeouts reveal the failure. The other nodes keep serving.
   second.signal('SIGSTOP');
   const stoppedMs = performance.now();
   await acknowledgedMore(writers, 100);
@@ -75,7 +75,7 @@ test('SIGTERM drains; SIGSTOP for 5 s; a wiped disk: all under load, and nothing
   second.signal('SIGCONT');
   await cluster.ready();
 
-  // An empty directory is a new replica: what it held is on the two others, and reads bring it back.
+  // An empty directory is a new store. The other two replicas still have the data, and read repair restores it.
   const before = replicaIdOf(third);
   expect(await third.kill('SIGKILL')).toBe('SIGKILL');
   rmSync(third.data, { recursive: true });
@@ -92,9 +92,9 @@ test('SIGTERM drains; SIGSTOP for 5 s; a wiped disk: all under load, and nothing
   }
 });
 
-/** As it says at its start. */
+/** Returns the replica ID that the node logged at startup. */
 function replicaIdOf(node: RealNode): string {
   const id = /"replica":"([0-9a-f]+)"/.exec(node.log)?.[1];
-  if (id === undefined) throw new Error(`${node.id} did not say its replica id:\n${node.log}`);
+  if (id === undefined) throw new Error(`${node.id} did not log its replica ID:\n${node.log}`);
   return id;
 }

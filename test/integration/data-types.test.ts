@@ -1,4 +1,4 @@
-/** Values that merge by themselves, on three whole nodes. */
+/** CRDTs on a three-node cluster. */
 
 import { Metadata } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
@@ -18,7 +18,7 @@ afterEach(async () => {
 const count = (value: string, ...path: string[]): Change => ({ path, change: { $case: 'count', value } });
 const one = { strength: { $case: 'consistency', value: 2 } } as const;
 
-test('the first update opens the storage format, and concurrent increments through all nodes add up', async () => {
+test('the first update enables the CRDT storage format, and concurrent increments through all nodes add up', async () => {
   cluster = await startLocalNodes(3);
   const { nodes } = cluster;
   const keyValue = nodes.map(({ clients }) => clients.keyValue);
@@ -38,10 +38,10 @@ test('the first update opens the storage format, and concurrent increments throu
   expect(inspected?.explanation).toContain('merges by itself');
 });
 
-test('a retry through another node counts once, and removals see what a quorum holds', async () => {
+test('applies a retry through another node once, and a removal covers the state of a quorum', async () => {
   cluster = await startLocalNodes(3);
   const [a, b, c] = cluster.nodes.map(({ clients }) => clients.keyValue);
-  // The storage format of permissions is newer than that of updates, and comes with a cluster map.
+  // Changing permissions publishes a cluster map that enables a storage format newer than the CRDT format.
   const identity = { name: 'ops', roles: ['admin'], certificates: [] };
   await cluster.nodes[0]?.clients.access.changeAccess({
     changes: [{ change: { $case: 'identity', value: identity } }],
@@ -59,7 +59,7 @@ test('a retry through another node counts once, and removals see what a quorum h
   expect(await a?.get({ key })).toMatchObject({ state: 3 });
 });
 
-test('with a member away, the first update says why it cannot be done yet', async () => {
+test('the first update fails with an explanation while a member is down', async () => {
   cluster = await startLocalNodes(3);
   const { nodes } = cluster;
   await nodes[2]?.node.stop({ deadlineMs: 0 });

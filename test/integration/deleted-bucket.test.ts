@@ -1,4 +1,4 @@
-/** A bucket is deleted while one of its nodes is down and another one keeps hints for it, and its name is used again. */
+/** Deleting a bucket and reusing its name must not resurrect old values, even from hints or from a node that was down. */
 
 import { expect, onTestFinished, test } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -11,7 +11,7 @@ const notFound = 5;
 const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
 const keyOf = (number: number) => ({ bucket: 'sessions', key: Buffer.from(`k${number}`) });
 
-test('no old value comes back when the name of a deleted bucket is used again', async () => {
+test('old values do not reappear when the name of a deleted bucket is reused', async () => {
   const cluster = new MovingCluster({ timeouts: { request_ms: 1_000, request_ms_max: 1_000 } });
   const places = await newPlaces();
   await cluster.startAll(places);
@@ -20,7 +20,7 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   const create = () => admin.createBucket({ name: 'sessions', settings: {} });
   const value = { data: Buffer.from('old') };
   await create();
-  // The first deletion needs every member.
+  // The first bucket deletion in a cluster requires every member to be up.
   await admin.createBucket({ name: 'carts', settings: {} });
   await admin.deleteBucket({ name: 'carts' });
   for (let i = 0; i < 15; i++) await n1.keyValue.put({ key: keyOf(i), value });
@@ -50,7 +50,7 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   }
 }, 180_000);
 
-test('a new linearizable bucket has no value that the leaders remember of the deleted one', async () => {
+test('a recreated linearizable bucket serves no values that the leaders cached from the deleted one', async () => {
   const cluster = await startLocalNodes(3, {
     cluster: { id: 'local', partitions: 8 },
     timeouts: { request_ms: 400, request_ms_max: 1_000 },
@@ -64,7 +64,7 @@ test('a new linearizable bucket has no value that the leaders remember of the de
   const keys = Array.from({ length: 30 }, (_, i) => ({ bucket: 'locks', key: Buffer.from(`k${i}`) }));
   await create();
   for (const key of keys) await until(async () => (await keyValue.put({ key, value })).applied === true);
-  // Two disks stand still until the writes have missed their deadline, and store them soon after.
+  // Two disks stall until the writes have timed out, and then complete them.
   const release = others.map(({ engine }) => engine.hold());
   const late = await Promise.allSettled(keys.map((key) => keyValue.put({ key, value })));
   expect(late.some(({ status }) => status === 'rejected')).toBe(true);

@@ -1,4 +1,4 @@
-/** Large requests and answers between a client and a node that are 200 ms apart, there and back. */
+/** Large requests and responses over a link with a round-trip time of 200 ms. */
 
 import { afterEach, expect, test } from 'vitest';
 import { DistantProxy } from '../support/clusters/distant-proxy.ts';
@@ -12,9 +12,9 @@ let port: ClientPort;
 let proxy: DistantProxy;
 const opened: Clients[] = [];
 
-/** Clients with a connection of their own. */
+/** Returns clients on a new connection. */
 function connected(): Clients {
-  // By itself grpc-js takes no more than 64 KiB of an answer in a round trip.
+  // By default, grpc-js receives at most 64 KiB of a response per round trip.
   const clients = clientsOf(proxy.address, { 'grpc-node.flow_control_window': 4 * 1024 * 1024 });
   opened.push(clients);
   return clients;
@@ -38,9 +38,9 @@ afterEach(async () => {
   await port.stop();
 });
 
-// In pieces of 64 KiB a megabyte would take 16 round trips. Each is tried again, because a busy machine takes its time too.
+// With a 64 KiB window, a megabyte would take 16 round trips. The test is retried because a busy machine adds delay too.
 test.each(['own', 'node'] as const)(
-  'HTTP/2 by %s: a megabyte takes a few round trips each way, and a full batch is in time',
+  '%s HTTP/2 server: transfers a megabyte in a few round trips each way, and a full batch within the deadline',
   { retry: 3 },
   async (http2) => {
     port = await startClientPort({ http2 });
@@ -51,7 +51,7 @@ test.each(['own', 'node'] as const)(
       const put = { key: { key: Buffer.from(name) }, value };
       return { op: { $case: 'put', value: put } as const };
     });
-    // The default deadline is 5 s, and each megabyte of the store's own work takes its part of it.
+    // The default deadline is 5 s, which must also cover storing each megabyte.
     expect(await timed(() => all(connected().keyValue.batchWrite({ mutations })))).toBeLessThan(5_000);
     expect(port.coordination.writes).toBe(5);
   },

@@ -1,4 +1,4 @@
-/** Every reason of the contract, produced by real nodes and read through a real client with its ErrorDetail. */
+/** Triggers every error reason of the API on real nodes, and checks the `ErrorDetail` that a real client receives. */
 
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
@@ -43,7 +43,7 @@ async function start(
 
 type Options = Parameters<Clients['keyValue']['get']>[1] & object;
 
-/** Makes a call fail, checks it against the contract, and notes its reason. */
+/** Runs a call that must fail, checks the error, and records its reason. */
 async function fails(
   call: (options: Options) => Promise<unknown>,
   expected: {
@@ -70,7 +70,7 @@ async function fails(
   return failure;
 }
 
-test('what is wrong with the request or the state of the key', async () => {
+test('errors for invalid requests and for the state of the key', async () => {
   const buckets = [{ name: 'default' }, { name: 'narrow', siblings_max: 2, siblings_warn: 2 }];
   const [n1, n2] = await start(3, { buckets, limits: { record_bytes_max: 2 * 1024 * 1024 } });
   const { keyValue } = n1.clients;
@@ -191,7 +191,7 @@ test('what is wrong with the request or the state of the key', async () => {
   expect(retried.detail?.safeToRetry).toBe(false);
 });
 
-test('replicas that are silent, fail, or are gone', async () => {
+test('errors for replicas that hang, fail or are down', async () => {
   const [n1, n2, n3] = await start(3);
   const { keyValue } = n1.clients;
   const put = (options: Options, requestId = Buffer.alloc(0)) =>
@@ -200,10 +200,10 @@ test('replicas that are silent, fail, or are gone', async () => {
       options,
     );
   const release = n3?.engine.hold() as () => void;
-  // Whatever fails, or the node could not stop.
+  // Release the disk even if the test fails. Otherwise the node can't stop.
   onTestFinished(release);
   const within = (ms: number): Options => ({ metadata: Metadata({ 'grpc-timeout': `${ms}m` }) });
-  // The answer comes a twentieth earlier, which a busy machine does not use up.
+  // The node responds 5% before the deadline, which is enough margin on a busy machine.
   const deadlineMs = 4_000;
   const startedMs = performance.now();
   const silent = await fails((options) => put({ ...options, ...within(deadlineMs) }), {
@@ -269,12 +269,12 @@ test('replicas that are silent, fail, or are gone', async () => {
 test.each([
   ['disk-full', 'DISK_FULL', 'RESOURCE_EXHAUSTED'],
   ['io-error', 'STORAGE_FAILED', 'UNAVAILABLE'],
-] as const)("this node's own disk: %s", async (code, reason, rejected) => {
+] as const)("errors for a failed local disk: %s", async (code, reason, rejected) => {
   const [n1] = await start(1);
   const { keyValue } = n1.clients;
   await keyValue.put({ key, value });
   n1.engine.fail(code);
-  // The write that meets the failure may be in the log. Those after it are refused before they begin.
+  // The write that hits the failure may already be in the log. Later writes are rejected before they start.
   const first = await fails((options) => keyValue.put({ key, value }, options), {
     code: 'ABORTED',
     reason,
@@ -289,7 +289,7 @@ test.each([
   expect(second.detail?.safeToRetry).toBe(true);
 });
 
-test('a node that is full, and one that shuts down', async () => {
+test('errors for an overloaded node and a draining node', async () => {
   const [n1] = await start(1, { limits: { requests_in_flight_max: 2 } });
   const { keyValue } = n1.clients;
   const release = n1.engine.hold();
@@ -321,7 +321,7 @@ test('a node that is full, and one that shuts down', async () => {
   await stopped;
 });
 
-test('an operation that nobody knows, and one beside another of its kind', async () => {
+test('errors for an unknown operation and for a second operation of the same kind', async () => {
   const [n1] = await start(2);
   const { operation } = n1.clients;
   await fails((options) => operation.getOperation({ id: 'nobody' }, options), {
@@ -329,7 +329,8 @@ test('an operation that nobody knows, and one beside another of its kind', async
     reason: 'OPERATION_UNKNOWN',
     outcome: '-',
   });
-  // A byte a second: it goes on until it is cancelled; but while the peer is not connected yet there is nothing to compare.
+  // At one byte per second, the repair runs until it is canceled. It finishes immediately if the peer isn't connected yet, so
+  // retry.
   let id = '';
   const isRunning = async (): Promise<boolean> => {
     id = (await operation.startRepair({ bytesPerSecondMax: 1 })).operation?.id ?? '';
@@ -346,7 +347,7 @@ test('an operation that nobody knows, and one beside another of its kind', async
   await operation.cancelOperation({ id });
 });
 
-test('a resume token of another scan', async () => {
+test('error for a resume token from another scan', async () => {
   const [n1] = await start(1);
   const scan = async (options: Parameters<typeof n1.clients.keyValue.scan>[1]): Promise<void> => {
     for await (const _ of n1.clients.keyValue.scan({ range: {}, resumeToken: randomBytes(40) }, options));
@@ -354,7 +355,7 @@ test('a resume token of another scan', async () => {
   await fails(scan, { code: 'INVALID_ARGUMENT', reason: 'RESUME_INVALID', outcome: '-' });
 });
 
-test('a retry that a linearizable key has forgotten', async () => {
+test('error for a retry that a linearizable key can no longer recognize', async () => {
   const [n1] = await start(1, { buckets: [{ name: 'locks', conflict_policy: 'linearizable' }] });
   const { keyValue } = n1.clients;
   const lock = { bucket: 'locks', ...key };
@@ -371,7 +372,7 @@ test('a retry that a linearizable key has forgotten', async () => {
   });
 });
 
-test('a counter that has forgotten the client, or never knew it', async () => {
+test("errors for a counter's expired or unknown writer", async () => {
   const [n1] = await start(1, { buckets: [{ name: 'counters', conflict_policy: 'linearizable' }] });
   const total = { writerId: Buffer.alloc(8, 1), sequence: 1, total: '5' };
   const change = { $case: 'runningTotal', value: total } as const;
@@ -389,9 +390,9 @@ test('a counter that has forgotten the client, or never knew it', async () => {
   }
 });
 
-test('every reason of the contract was produced above', () => {
+test('the tests above produced every error reason', () => {
   const reasons = Object.values(ErrorReason)
-    // A node has to lose the lead of a key between two messages: see key-coordinator.test.ts.
+    // CONTENTION requires a node to lose leadership between two messages. key-coordinator.test.ts covers it.
     .filter((reason) => reason > 0 && reason !== ErrorReason.ERROR_REASON_CONTENTION)
     .map((reason) => reasonText(reason));
   expect([...produced].sort()).toEqual(reasons.sort());

@@ -62,7 +62,7 @@ async function fill({ clients: { keyValue } }: LocalNode): Promise<void> {
   await keyValue.update({ key: { bucket: 'exact', key: Buffer.from('n') }, changes });
 }
 
-/** Without the header, whose time differs. */
+/** Returns the sorted record lines, without the header, whose timestamp varies. */
 function recordsOf(exported: string): readonly string[] {
   return exported
     .split('\n')
@@ -70,7 +70,7 @@ function recordsOf(exported: string): readonly string[] {
     .sort();
 }
 
-test('what is exported, imported into another cluster and exported again is the same', async () => {
+test('records are unchanged after an export, an import into another cluster and a second export', async () => {
   const exported = await run(from, ['export']);
   expect(exported.err).toBe(`exported ${plainKeys + 5} records of bucket default\n`);
   expect(exported.code).toBe(0);
@@ -105,7 +105,7 @@ test('what is exported, imported into another cluster and exported again is the 
   expect((await run(to, ['get', 'page'])).out).toContain('7');
 });
 
-test('a pipe with gzip, jq and split', async () => {
+test('exports work with gzip, jq and split', async () => {
   const file = join(directory, 'carts.jsonl.gz');
   expect(
     (await run(from, ['export', '--output', file, '--prefix', 'plain-1', '--json'])).json(),
@@ -122,7 +122,7 @@ test('a pipe with gzip, jq and split', async () => {
   expect(keys.toString().split('\n')).toContain('plain-123');
 });
 
-test('a file that was cut is refused before anything is sent, and a pipe told of at its end', async () => {
+test('rejects a truncated file before sending anything, and reports a truncated pipe at its end', async () => {
   const { out } = await run(from, ['export', '--prefix', 'plain-2']);
   const cut = out.split('\n').slice(0, 60).join('\r\n');
   const file = join(directory, 'cut.jsonl');
@@ -138,7 +138,7 @@ test('a file that was cut is refused before anything is sent, and a pipe told of
   expect([unknown.code, unknown.err]).toEqual([1, expect.stringContaining('kindred bucket create')]);
 });
 
-test('an export that was broken off goes on where it was', async () => {
+test('resumes an interrupted export', async () => {
   const { clients } = first(from);
   const range = { bucket: '' };
   const seen: string[] = [];
@@ -167,7 +167,7 @@ test('an export that was broken off goes on where it was', async () => {
   });
 });
 
-test('an import goes on through other nodes when one stops', async () => {
+test('an import fails over to other nodes when one stops', async () => {
   const { out } = await run(from, ['export']);
   const cluster = await startLocalNodes(3);
   try {
@@ -179,7 +179,7 @@ test('an import goes on through other nodes when one stops', async () => {
       }),
     ).flat();
     const [stopping, other] = cluster.nodes as [LocalNode, LocalNode];
-    // The first counter takes a storage format that all members have to be up for.
+    // The first counter enables a new storage format, which requires all members to be up.
     const changes: Change[] = [{ path: [], change: { $case: 'count', value: '1' } }];
     await other.clients.keyValue.update({ key: { key: Buffer.from('first') }, changes });
     const endpoints = cluster.nodes.map(({ address }) => address).join(',');
@@ -195,7 +195,7 @@ test('an import goes on through other nodes when one stops', async () => {
   }
 });
 
-test('a backup brings all buckets to a smaller cluster, and one of them beside the present one', async () => {
+test('restores all buckets into a smaller cluster, and one bucket under a new name', async () => {
   const folder = join(directory, 'backup');
   const made = await run(from, ['backup', folder, '--json']);
   expect(made.json()).toMatchObject({
@@ -224,7 +224,7 @@ test('a backup brings all buckets to a smaller cluster, and one of them beside t
   expect((await run(to, ['get', 'raced', '--bucket', 'default-old'])).code).toBe(5);
 });
 
-test('a damaged backup is named before anything is restored', async () => {
+test('reports a corrupt backup before restoring anything', async () => {
   const folder = join(directory, 'damaged');
   await run(from, ['backup', folder]);
   const [file = ''] = readdirSync(folder).filter((name) => name.startsWith('default'));

@@ -1,6 +1,6 @@
 /**
- * A node whose disk fails under load, and nodes that cannot or must not start: what the others do, what is lost (nothing that
- * was acknowledged), which exit code, and whether the message says what to do.
+ * Disk failures under load, and nodes that can't or must not start. The tests check the exit code, the advice in the log, and that
+ * the other nodes keep serving without losing acknowledged writes.
  */
 
 import { execFile, spawn } from 'node:child_process';
@@ -18,7 +18,7 @@ import { type NodeDifference, RealCluster, type RealNode, until } from '../suppo
 import { CrashWorkload } from '../support/crash-workload.ts';
 
 const run = promisify(execFile);
-/** Debian's package of this name. Without it the tests that need it are skipped, by name. */
+/** Provided by the Debian package of the same name. Tests that need it are skipped if it is missing. */
 const strace = 'strace';
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const all = ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
@@ -27,7 +27,7 @@ const mountable = await canMount();
 
 for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: fsync fails on one node under load`, { tags: 'slow' }, async (context) => {
-    if (!traceable) return context.skip('strace is not installed or may not trace here');
+    if (!traceable) return context.skip('strace is not installed, or tracing is not permitted');
     await using cluster = await RealCluster.start({ engine });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
     const writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 4 });
@@ -46,7 +46,7 @@ for (const engine of ['lsm', 'btree'] as const) {
   });
 
   test(`${engine}: the disk of one node fills up under load`, { tags: 'slow' }, async (context) => {
-    if (!mountable) return context.skip('mounting a tmpfs is not allowed here');
+    if (!mountable) return context.skip('mounting a tmpfs is not permitted');
     await using disk = await smallDisk();
     const data = join(disk.path, 'data');
     const of = (id: string): NodeDifference => (id === 'n1' ? { data } : {});
@@ -56,11 +56,11 @@ for (const engine of ['lsm', 'btree'] as const) {
     writers.start();
     await acknowledgedMore(writers, 50);
     fill(join(disk.path, 'filler'));
-    // What is written into pages that it has already may still succeed, and is then on the disk.
+    // Writes to already allocated pages may still succeed, and they are durable.
     await until(async () => victim.log.includes('the disk failed, nothing is acknowledged any more'));
     await expectFailStop(victim, others, writers, /no space left|disk-full/i, 'Make room on the disk');
 
-    // Still full: it does not start, and says so again.
+    // While the disk is full, the node fails to start and logs the same advice.
     victim.start();
     expect(await victim.exited).toBe(SERVER_EXIT.storage);
     expect(victim.log).toContain('Make room on the disk');
@@ -71,9 +71,9 @@ for (const engine of ['lsm', 'btree'] as const) {
   });
 }
 
-test('a directory that cannot be written is refused', async (context) => {
+test('rejects a data directory that is not writable', async (context) => {
   if (process.getuid?.() === 0 && !mountable) {
-    return context.skip('root may write everywhere, and mounting a read-only tmpfs is not allowed here');
+    return context.skip('root can write anywhere, and mounting a read-only tmpfs is not permitted');
   }
   await using disk = mountable ? await smallDisk() : undefined;
   const parent = disk?.path ?? mkdtempSync(join(tmpdir(), 'kindred-read-only-'));
@@ -93,13 +93,13 @@ test('a directory that cannot be written is refused', async (context) => {
   }
 });
 
-test('a node that waits for the judgement of peers which are down stops when it is asked to', async () => {
+test('a restored node stops on SIGTERM while it waits for peers that are down', async () => {
   await using cluster = await RealCluster.plan();
   const [node] = cluster.nodes as readonly [RealNode];
   node.start();
   await until(async () => node.log.includes('serves clients'));
   expect(await node.kill('SIGTERM')).toBe(0);
-  // As from a backup.
+  // Simulate a restore from a backup.
   cpSync(node.data, `${node.data}-copy`, { recursive: true });
   rmSync(node.data, { recursive: true });
   renameSync(`${node.data}-copy`, node.data);
@@ -108,14 +108,14 @@ test('a node that waits for the judgement of peers which are down stops when it 
   expect(await node.kill('SIGTERM')).toBe(0);
 });
 
-test('refused with the reason: a second process on the data, ports in use, another cluster, another configuration', {
+test('rejects and explains a locked data directory, ports in use, another cluster and a different configuration', {
   tags: 'slow',
 }, async () => {
   await using cluster = await RealCluster.start();
   const { nodes } = cluster;
   const [first, second, third] = nodes as readonly [RealNode, RealNode, RealNode];
 
-  // Another node's directory while that node runs, and when it does not.
+  // Use another node's directory, first while that node runs and then after it has stopped.
   await using intruders = await RealCluster.plan({ nodes: 1, of: () => ({ data: first.data }) });
   const [intruder] = intruders.nodes as readonly [RealNode];
   intruder.start();
@@ -133,7 +133,7 @@ test('refused with the reason: a second process on the data, ports in use, anoth
   expect(stranger.log).toMatch(/belongs to cluster test, and this node is configured for cluster other/);
 
   for (const port of [third.ports.client, third.ports.peer, third.ports.http]) {
-    // Lets the peers go again, which knock here meanwhile.
+    // The peers keep dialing this port, so close their connections.
     const occupant = createServer((socket) => socket.destroy());
     occupant.listen(port, '127.0.0.1');
     await once(occupant, 'listening');
@@ -145,7 +145,7 @@ test('refused with the reason: a second process on the data, ports in use, anoth
     await once(occupant, 'close');
   }
 
-  // Both sides refuse each other and say what differs; the two that agree go on.
+  // Both sides reject the handshake and log the difference. The two matching nodes keep serving.
   const elsewhere = join(cluster.directory, 'elsewhere');
   const differences: readonly (readonly [flags: readonly string[], says: RegExp])[] = [
     [
@@ -171,7 +171,10 @@ test('refused with the reason: a second process on the data, ports in use, anoth
   await cluster.ready();
 });
 
-/** After the disk of `victim` has begun to fail: it acknowledges nothing more, says why, ends, and the others go on. */
+/**
+ * Checks that `victim`, whose disk is failing, stops acknowledging writes, logs the reason and exits, while the other nodes keep
+ * serving.
+ */
 async function expectFailStop(
   victim: RealNode,
   others: readonly RealNode[],
@@ -180,7 +183,7 @@ async function expectFailStop(
   advice: string,
 ): Promise<void> {
   writers.mark();
-  // Needs the victim's acknowledgement, too: with the failing disk none can come.
+  // Writes at ALL need the victim's acknowledgment, so none of them may succeed.
   const needsAll = new CrashWorkload(others, {
     writers: 8,
     keysPerWriter: 1,
@@ -200,7 +203,7 @@ async function expectFailStop(
   for (const node of others) expect(await Promise.race([node.exited, 'running'])).toBe('running');
 }
 
-/** `cluster` is whole again, or about to be. */
+/** Waits until all nodes are ready, and checks that no acknowledged write was lost. */
 async function expectNothingLost(cluster: RealCluster, writers: CrashWorkload): Promise<void> {
   await cluster.ready();
   await acknowledgedMore(writers, 50);
@@ -211,7 +214,7 @@ async function expectNothingLost(cluster: RealCluster, writers: CrashWorkload): 
   }
 }
 
-/** From the return on, every fsync of the process fails. */
+/** Makes every fsync of the process fail once this function has returned. */
 async function failEveryFsync(pid: number): Promise<AsyncDisposable> {
   const calls = 'fsync,fdatasync,msync,sync_file_range';
   const inject = ['-e', `trace=${calls}`, '-e', `inject=${calls}:error=EIO`];
@@ -236,7 +239,7 @@ interface SmallDisk extends AsyncDisposable {
   readonly path: string;
 }
 
-/** A file system of 24 MiB in memory. */
+/** Mounts a 24 MiB tmpfs. */
 async function smallDisk(): Promise<SmallDisk> {
   const path = mkdtempSync(join(tmpdir(), 'kindred-small-disk-'));
   await run('mount', ['-t', 'tmpfs', '-o', 'size=24m', 'tmpfs', path]);
@@ -249,7 +252,7 @@ async function smallDisk(): Promise<SmallDisk> {
   };
 }
 
-/** Takes all that is left of the file system. */
+/** Appends to the file until the file system is full. */
 function fill(path: string): void {
   const block = Buffer.alloc(64 * 1024, 1);
   for (;;) {

@@ -1,4 +1,4 @@
-/** Three real processes: one is killed, stopped for 5 s, and shut down, while clients of the others watch what they make of it. */
+/** Kills, pauses and shuts down real processes, while clients watch the node states that the peers report. */
 
 import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
@@ -10,7 +10,7 @@ import { CrashWorkload } from '../support/crash-workload.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_SUSPECT: suspect, NODE_STATE_FAILED: failed } = NodeState;
 
-/** Longer than a busy machine takes for anything here. */
+/** Longer than any step of this test, even on a busy machine. */
 const drainMs = 240_000;
 
 interface Seen {
@@ -19,10 +19,10 @@ interface Seen {
   readonly atMs: number;
 }
 
-/** All that a node shows of another one, until it shuts down. */
+/** Records the states that one node reports for another, until the observer shuts down. */
 class TopologyWatch {
   readonly seen: Seen[] = [];
-  /** The code with which the stream ended. */
+  /** The gRPC status code that ended the stream. */
   readonly ended: Promise<number>;
 
   constructor(observer: RealNode, of: RealNode) {
@@ -52,7 +52,7 @@ class TopologyWatch {
   }
 }
 
-test('a node is killed, stopped for 5 s, and shut down: the others see it, say why, and lose nothing', async () => {
+test('peers detect and explain a killed node and a paused node, lose no writes, and end watches on shutdown', async () => {
   await using cluster = await RealCluster.start({
     flags: [...quickFlags, '--set', `timeouts.drain_ms=${drainMs}`],
   });
@@ -62,7 +62,7 @@ test('a node is killed, stopped for 5 s, and shut down: the others see it, say w
   const watches = [new TopologyWatch(first, third), new TopologyWatch(second, third)];
   await until(async () => watches.every(({ last }) => last?.state === up));
 
-  // A process that dies closes its connections: routed around at once, and failed when nobody reaches it.
+  // A killed process closes its connections. Peers avoid it immediately, and mark it failed once an indirect probe fails too.
   await third.kill('SIGKILL');
   await until(async () => watches.every(({ last }) => last?.state === failed));
   for (const { last } of watches) {
@@ -73,7 +73,7 @@ test('a node is killed, stopped for 5 s, and shut down: the others see it, say w
   await cluster.ready();
   await until(async () => watches.every(({ last }) => last?.state === up));
 
-  // One that stands still says nothing: suspect, then failed, and up again when it goes on.
+  // A paused process sends no heartbeats. It becomes suspect, then failed, and is up again after it resumes.
   await acknowledgedMore(writers, 50);
   const stoppedMs = performance.now();
   third.signal('SIGSTOP');
@@ -84,14 +84,14 @@ test('a node is killed, stopped for 5 s, and shut down: the others see it, say w
   third.signal('SIGCONT');
   await until(async () => watches.every(({ last }) => last?.state === up));
   for (const watch of watches) expect(watch.statesSince(stoppedMs)).toEqual([suspect, failed, up]);
-  // And it has not taken the others for dead, which it did not hear meanwhile.
+  // The paused node must not suspect its peers for the heartbeats that it missed.
   await cluster.ready();
   expect(third.log).not.toMatch(/n[12] is (suspect|failed): no heartbeat/);
   await acknowledgedMore(writers, 50);
   await writers.stop();
   expect(await writers.check(first, ConsistencyLevel.CONSISTENCY_LEVEL_ALL)).toEqual([]);
 
-  // Whoever watches a node that shuts down is told, and the node does not wait for him.
+  // A node that shuts down ends its watch streams instead of waiting for the clients.
   const terminatedMs = performance.now();
   expect(await first.kill('SIGTERM')).toBe(0);
   expect(performance.now() - terminatedMs).toBeLessThan(drainMs / 2);

@@ -1,4 +1,4 @@
-/** Gossip between whole nodes, over real sockets. */
+/** Gossip between nodes over real sockets. */
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -44,7 +44,7 @@ async function start(node: string, ports: readonly number[], cluster = 'test'): 
   return parts;
 }
 
-test('nodes know each other, forget a life that is over, and refuse another cluster', async () => {
+test('nodes exchange state, pick up the new generation of a restarted peer, and reject another cluster', async () => {
   const ports = await freePorts(3);
   const [n1, n2] = await Promise.all([start('n1', ports), start('n2', ports)]);
   const stranger = await start('n3', ports, 'other');

@@ -1,4 +1,4 @@
-/** A cluster that changes its members while clients write, on real sockets. */
+/** Membership changes under client load, over real sockets. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -15,7 +15,7 @@ const quorum = {
   strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
 } as const;
 
-/** Where the index of tombstones is: see storage/tombstone-store.ts. */
+/** The key range of the tombstone index. See storage/tombstone-store.ts. */
 const [tombstonePrefix, behindTombstones] = [Uint8Array.of(5), Uint8Array.of(6)];
 
 const keyOf = (number: number) => ({ bucket: '', key: Buffer.from(`k${number}`) });
@@ -40,7 +40,7 @@ async function settled({ cluster }: Clients): Promise<void> {
     .toBe(0);
 }
 
-test('a node joins, takes its share over, and another one leaves, while clients write', async () => {
+test('one node joins and another leaves while clients write', async () => {
   const cluster = await start(3);
   const [first] = cluster.nodes;
   const { clients } = first as (typeof cluster.nodes)[number];
@@ -79,7 +79,7 @@ test('a node joins, takes its share over, and another one leaves, while clients 
   }
 });
 
-test('after two of three nodes are lost for good, the third recovers the cluster, and two new ones take their places', async () => {
+test('the last of three nodes recovers the cluster, and two new nodes replace the lost ones', async () => {
   const cluster = await start(3);
   const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   const keys = Array.from({ length: 200 }, (_, number) => keyOf(number));
@@ -108,7 +108,7 @@ test('after two of three nodes are lost for good, the third recovers the cluster
   }
 });
 
-test('deletions that name a former owner are collected, like all others', {
+test('garbage-collects tombstones whose clocks include a former replica', {
   tags: 'slow',
   timeout: 120_000,
 }, async () => {
@@ -118,7 +118,7 @@ test('deletions that name a former owner are collected, like all others', {
     hints: { age_ms_max: 1_000 },
   });
   const keys = Array.from({ length: 60 }, (_, number) => keyOf(number));
-  // Each node names a third of the writes.
+  // Each node coordinates a third of the writes.
   for (const [number, key] of keys.entries())
     await cluster.nodes[number % 3]?.clients.keyValue.put({ key, value: { data: Buffer.from('v') } });
   const { clients } = cluster.nodes[0] as (typeof cluster.nodes)[number];

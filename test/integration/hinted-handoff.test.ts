@@ -1,6 +1,6 @@
 /**
- * Nodes that miss writes because they are down, with anti-entropy off and nobody reading: hints alone bring them level, also
- * when those that keep them are killed meanwhile. `InspectKey` shows what each replica holds and changes nothing.
+ * Hints alone bring a node in sync after an outage, even if the nodes that hold them are killed. Anti-entropy is off, and the tests
+ * check replicas with `InspectKey`, which repairs nothing.
  */
 
 import { createClient } from 'nice-grpc';
@@ -30,7 +30,7 @@ async function put(
   return report;
 }
 
-/** Of the keys, how many all replicas hold alike. */
+/** Returns the number of keys whose replicas are identical. */
 async function identical(node: RealNode, indexes: readonly number[]): Promise<number> {
   let count = 0;
   for (const index of indexes) {
@@ -44,7 +44,7 @@ async function identical(node: RealNode, indexes: readonly number[]): Promise<nu
   return count;
 }
 
-/** A metric of a node, summed over its labels. */
+/** Returns the sum of a metric over all its labels. */
 async function metric(node: RealNode, name: string): Promise<number> {
   const text = await (await fetch(`http://${node.host}:${node.ports.http}/metrics`)).text();
   let sum = 0;
@@ -66,7 +66,7 @@ async function hintsPending(node: RealNode, count: number): Promise<void> {
     return pending === count;
   };
   await until(reached).catch((cause: unknown) => {
-    throw new Error(`${node.id} has ${pending} hints, and not ${count}`, { cause });
+    throw new Error(`${node.id} has ${pending} hints, expected ${count}`, { cause });
   });
 }
 
@@ -74,10 +74,10 @@ const range = (from: number, to: number): readonly number[] =>
   Array.from({ length: to - from }, (_, at) => from + at);
 
 for (const engine of ['lsm', 'btree'] as const) {
-  test(`${engine}: hints bring a node level that missed writes, though their holder and the node are killed meanwhile`, {
+  test(`${engine}: hints sync a node that missed writes, even if the holder and the target are killed during replay`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
-    // Slowly enough that the kills come in the midst of it.
+    // Throttle the replay so that the kills interrupt it.
     const slowly = ['--set', 'hints.replay_bytes_per_second=40000'];
     await using cluster = await RealCluster.start({
       engine,
@@ -85,7 +85,7 @@ for (const engine of ['lsm', 'btree'] as const) {
     });
     const [first, second, last] = cluster.nodes as [RealNode, RealNode, RealNode];
     for (const index of range(0, 30)) await put(first, index, 'before');
-    // What is on its way when the node dies would be hinted too.
+    // Writes still in flight when the node dies would create extra hints.
     await until(async () => (await identical(first, range(0, 30))) === 30);
     await last.kill('SIGKILL');
     const written = range(20, 120);
@@ -96,7 +96,7 @@ for (const engine of ['lsm', 'btree'] as const) {
         options: { strength: { $case: 'consistency', value: quorum } },
       });
     }
-    // Overwritten: one hint holds both.
+    // A second write to a key is merged into its existing hint.
     await put(first, 100, 'again');
     await hintsPending(first, 60);
     await hintsPending(second, 50);
@@ -124,13 +124,13 @@ for (const engine of ['lsm', 'btree'] as const) {
   });
 }
 
-test('sloppy: writes go on while most homes of a key are down, and what stood in for them is handed on', async () => {
+test('sloppy writes succeed while most replicas of a key are down, and fallback nodes replay the hints', async () => {
   await using cluster = await RealCluster.start({ nodes: 5, flags: [...quickFlags, ...hintsOnly] });
   const nodeOf = (id: string): RealNode => cluster.nodes.find((node) => node.id === id) as RealNode;
   const [down, alsoDown, ...up] = cluster.nodes as [RealNode, RealNode, RealNode, RealNode, RealNode];
   const topology = createClient(TopologyServiceDefinition, up[0].channel);
   const isAway = (id: string): boolean => id === down.id || id === alsoDown.id;
-  // Keys of which two homes will be away.
+  // Find keys that will have two replicas down.
   const hit: number[] = [];
   for (let index = 0; hit.length < 15; index++) {
     const { replicas } = await topology.locate({ key: keyOf(index) });
@@ -147,12 +147,12 @@ test('sloppy: writes go on while most homes of a key are down, and what stood in
     const { acked, hinted } = (await put(up[0], index, 'sloppy', Handoff.HANDOFF_SLOPPY)) as WriteReport;
     expect([acked, hinted]).toEqual([1, 1]);
   }
-  // One home keeps a hint for one of those that are away, a node that is no home for the other.
+  // Each key has two hints: one on the surviving replica, and one on a fallback node.
   await until(async () => {
     const pending = await Promise.all(up.map((node) => metric(node, 'kindred_hints_pending')));
     return pending.reduce((sum, count) => sum + count) === 2 * hit.length;
   });
-  // Those that stood in die, and hand on after their restart.
+  // The hint holders are killed, and must replay their hints after a restart.
   for (const node of up.slice(1)) {
     await node.kill('SIGKILL');
     node.start();

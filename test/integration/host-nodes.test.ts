@@ -1,4 +1,4 @@
-/** `kindred server --nodes`: the nodes of one host, as processes of their own. */
+/** `kindred server --nodes` runs the nodes of one host as child processes. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -66,7 +66,7 @@ async function configuration(
   };
 }
 
-/** The process of a node, as the system knows it. */
+/** Returns the PID of a node's process. */
 function processOf(host: Host, node: string): number | undefined {
   const { pid } = host.process;
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ').map(Number);
@@ -74,7 +74,7 @@ function processOf(host: Host, node: string): number | undefined {
     try {
       return readFileSync(`/proc/${child}/cmdline`, 'utf8').includes(`--node\0${node}\0`);
     } catch {
-      return false; // it has just ended
+      return false; // the process just exited
     }
   });
 }
@@ -83,13 +83,13 @@ async function isReady(port: number): Promise<boolean> {
   try {
     return (await fetch(`http://127.0.0.1:${port}/readyz`, { signal: AbortSignal.timeout(1_000) })).ok;
   } catch {
-    return false; // not there yet
+    return false; // not listening yet
   }
 }
 
 const retryBudget = { timeout: 60_000, interval: 50 };
 
-test('two hosts of two nodes: no key twice on one, a node that is killed comes back, SIGTERM stops all', async () => {
+test('two hosts with two nodes each: spreads replicas across hosts, restarts a killed node, and stops all on SIGTERM', async () => {
   const { file, clients, http } = await configuration(['h1', 'h1', 'h2', 'h2']);
   const one = new Host('--config', file, '--nodes', 'n1,n2');
   const two = new Host('--config', file, '--nodes', 'n3, n4');
@@ -110,7 +110,7 @@ test('two hosts of two nodes: no key twice on one, a node that is killed comes b
   await expect.poll(() => processOf(one, 'n2'), retryBudget).toBeDefined();
   expect(processOf(one, 'n2')).not.toBe(pid);
   await expect.poll(() => isReady(http[1] as number), retryBudget).toBe(true);
-  // Until n1 sees it again, too.
+  // Poll until n1 also sees n2 as up.
   const put = { key: { key: Buffer.from('k') }, value: { data: Buffer.from('v') } };
   const report = async (): Promise<number> => (await keyValue.put(put)).report?.acked ?? 0;
   await expect.poll(() => report().catch(() => 0), retryBudget).toBe(2);
@@ -120,7 +120,7 @@ test('two hosts of two nodes: no key twice on one, a node that is killed comes b
   for (const port of http) expect(await isReady(port)).toBe(false);
 });
 
-test('what cannot be is refused before anything starts', async () => {
+test('rejects invalid node lists before starting any node', async () => {
   const { file } = await configuration(['h1', 'h2']);
   const rejected = async (...args: string[]): Promise<string> => {
     const host = new Host('--config', file, ...args);
@@ -133,7 +133,7 @@ test('what cannot be is refused before anything starts', async () => {
   expect(await rejected('--nodes', 'n9')).toContain('n9');
 });
 
-test('a host whose nodes cannot start ends with their exit code', async () => {
+test('a host whose nodes fail to start exits with their exit code', async () => {
   const { file, http } = await configuration(['h1']);
   const first = new Host('--config', file, '--nodes', 'n1');
   await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
@@ -143,7 +143,7 @@ test('a host whose nodes cannot start ends with their exit code', async () => {
   expect(await first.end('SIGTERM')).toBe(0);
 });
 
-test('a host says which node it had to kill, and ends with a failure', async () => {
+test('a host reports the node that it had to kill, and exits with a failure', async () => {
   const { file, http } = await configuration(['h1']);
   const config = JSON.parse(readFileSync(file, 'utf8'));
   writeFileSync(file, JSON.stringify({ ...config, timeouts: { drain_ms: 100 } }));

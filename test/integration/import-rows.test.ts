@@ -30,7 +30,7 @@ async function exported(options: string): Promise<string[]> {
 }
 
 test.each(['default', 'last', 'exact'])(
-  'in bucket %s the last row of a key wins, also in a second run',
+  'the last row for a key wins in bucket %s, including on a second run',
   async (bucket) => {
     const repeats = Array.from({ length: 20 }, (_, n) => `a,${n}\n`).join('');
     for (let round = 0; round < 2; round++) {
@@ -63,7 +63,7 @@ test('a dry run writes nothing, and a row that the node rejects is reported with
   );
 });
 
-test('a plain export can be imported again, and names what it leaves out', async () => {
+test('a plain export can be imported again, and reports the keys that it omits', async () => {
   const put = (key: object, data: string | Buffer, more: object = {}, value: object = {}): Promise<unknown> =>
     node.clients.keyValue.put({
       key: { bucket: 'source', ...key },

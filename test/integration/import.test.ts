@@ -1,4 +1,4 @@
-/** Records of one cluster, brought into another through its client port. */
+/** Imports the records of one cluster into another through the client port. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { exportedRecord } from '../../src/api/transfer/exported-record.ts';
@@ -49,7 +49,7 @@ async function textsOf(cluster: LocalNodes, name: string, bucket = ''): Promise<
   );
 }
 
-/** What a quorum of replicas holds. */
+/** Reads a record at QUORUM, and returns it in export form. */
 async function exported(cluster: LocalNodes, name: string, bucketName = 'default'): Promise<ExportedRecord> {
   const { node } = first(cluster);
   const recordKey = recordKeyOf(bucketName, Buffer.from(name));
@@ -61,7 +61,7 @@ async function exported(cluster: LocalNodes, name: string, bucketName = 'default
     minContext: undefined,
     deadlineMs: performance.now() + 60_000,
   });
-  if (record === undefined) throw new Error(`there is no ${name}`);
+  if (record === undefined) throw new Error(`key ${name} does not exist`);
   return exportedRecord(recordKey, record);
 }
 
@@ -83,7 +83,7 @@ async function respondsTo(
   return responses;
 }
 
-test('siblings, deletions and clocks come to another cluster, where a client resolves them', async () => {
+test('imports siblings, tombstones and clocks into another cluster, where a client can resolve the conflict', async () => {
   await put(from, 'raced', 'red', { causality: addSibling });
   await put(from, 'raced', 'blue', { causality: addSibling });
   await put(from, 'gone', 'x');
@@ -102,7 +102,7 @@ test('siblings, deletions and clocks come to another cluster, where a client res
   expect(await textsOf(to, 'raced')).toEqual(['violet']);
 });
 
-test('a file that was changed by hand is refused where replicas would differ for ever', async () => {
+test('rejects an edited record that would make replicas diverge permanently', async () => {
   await put(from, 'edited', 'one');
   const record = await exported(from, 'edited');
   const value = { data: Buffer.from('two'), contentType: '', metadata: {} };
@@ -121,7 +121,7 @@ test('a file that was changed by hand is refused where replicas would differ for
   expect(await textsOf(from, 'edited')).toEqual(['one']);
 });
 
-test('counters and sets merge, and count once', async () => {
+test('merges an imported CRDT exactly once', async () => {
   const count = async (cluster: LocalNodes, value: string): Promise<void> => {
     const changes: Change[] = [{ path: ['likes'], change: { $case: 'count', value } }];
     await first(cluster).clients.keyValue.update({ key: key('page'), changes });
@@ -147,7 +147,7 @@ test('counters and sets merge, and count once', async () => {
   expect(failures[0]?.status?.message).toContain('use Update instead');
 });
 
-test('a bucket of another kind takes what it can', async () => {
+test('converts records for a bucket with a different conflict policy where possible', async () => {
   await put(from, 'kind', 'red', { causality: addSibling });
   await put(from, 'kind', 'blue', { causality: addSibling });
   await put(from, 'plain', 'green');
@@ -183,7 +183,7 @@ test('a bucket of another kind takes what it can', async () => {
   expect(held[0]?.expireTime).toBeUndefined();
   expect(held[0]?.body).toMatchObject({ value: { fields: { a: { count: '-3', fields: { 1: {} } } } } });
 
-  // The same value of a client, who wants it for an hour.
+  // If a client wrote the same value with a TTL, the import must keep that TTL.
   const { keyValue } = first(to).clients;
   await keyValue.delete({ key: key('typed', 'exact') });
   await keyValue.update({ key: key('typed', 'exact'), changes, ttl: { seconds: 3_600, nanos: 0 } });
@@ -192,7 +192,7 @@ test('a bucket of another kind takes what it can', async () => {
   expect(brief[0]?.expireTime).toBeDefined();
 });
 
-test('a record that is larger than a message comes in pieces', async () => {
+test('accepts a record that is split across messages', async () => {
   await put(from, 'large', 'x'.repeat(1_000));
   const record = await exported(from, 'large');
   const bytes = ExportedRecord.encode(record).finish();

@@ -1,4 +1,4 @@
-/** A node that starts: it makes no dot before the peers that can be reached have had their say. */
+/** A starting node must not issue dots until every reachable peer has had the chance to report a rollback. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type { Config } from '../../src/config/config.ts';
@@ -42,7 +42,7 @@ log: { level: silent }\nnode: ${node}\n`;
   return parseConfig({ file: { name: 'test.yaml', text } }).config;
 }
 
-/** All of a node but its doors. */
+/** Starts a node without its client and HTTP ports. */
 async function start(config: Config, engine = new ControlledEngine()): Promise<NodeParts> {
   const parts = await wireNode(config, { network, openEngine: async () => engine });
   nodes.push(parts);
@@ -51,18 +51,18 @@ async function start(config: Config, engine = new ControlledEngine()): Promise<N
 }
 
 async function until(condition: () => boolean): Promise<void> {
-  // Ended by the time-out of the test, if it never comes true.
+  // The test's timeout bounds this loop.
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** A memory engine forgets when it is closed: this one is left open, as a disk would be. */
+/** Ignores `close`, so the data survives a restart as it would on a disk. */
 class LastingEngine extends ControlledEngine {
   override close(): Promise<void> {
     return Promise.resolve();
   }
 }
 
-test('a set back node hands out dots: it is stopped by its peers before it opens the port for clients', async () => {
+test('peers stop a rolled-back node before it opens its client port', async () => {
   const intervalMs = 2_000;
   const engine = new LastingEngine();
   await start(configOf('n2', intervalMs));
@@ -73,7 +73,7 @@ test('a set back node hands out dots: it is stopped by its peers before it opens
   await first.peers.stop();
   await first.store.close();
   nodes.pop();
-  // n2 hears the mark in the greeting of the next life.
+  // After the restart, the handshake sends the new watermark to n2.
   const second = await start(configOf('n1', intervalMs), engine);
   await until(() => second.peers.isUp(nodeId('n2')));
   await second.peers.stop();
@@ -95,7 +95,7 @@ test('a set back node hands out dots: it is stopped by its peers before it opens
   expect(opened).toEqual([]);
 });
 
-test('a set back node hands out dots: what peers pass on is refused until all have answered or could not be reached', async () => {
+test('rejects forwarded writes until every peer has responded or is unreachable', async () => {
   const intervalMs = 60_000;
   const n2 = await start(configOf('n2', intervalMs));
   await start(configOf('n3', intervalMs));
@@ -118,7 +118,7 @@ test('a set back node hands out dots: what peers pass on is refused until all ha
     new Promise((resolve) =>
       new PeerReplica(nodeId('n1'), n2.peers.link(nodeId('n1'))).forward(bytes, 2_000, resolve, 1),
     );
-  // Certainly not carried out, so the other node may ask another replica.
+  // The write was definitely not applied, so the sender may try another replica.
   expect(await forward()).toEqual({ kind: 'failed', reason: 'overloaded' });
   expect(n1.peers.hasJoined).toBe(false);
   network.cut(7503);
@@ -126,7 +126,7 @@ test('a set back node hands out dots: what peers pass on is refused until all ha
   expect(await forward()).toMatchObject({ kind: 'result' });
 });
 
-test('a node that opens its store or waits for others is alive and not ready', async () => {
+test('a node is alive but not ready while it opens its store or waits for peers', async () => {
   const [httpPort] = (await freePorts(1)) as [number];
   const probe = async (path: string): Promise<string> => {
     const response = await fetch(`http://127.0.0.1:${httpPort}${path}`);
@@ -143,7 +143,7 @@ test('a node that opens its store or waits for others is alive and not ready', a
       return opened.promise;
     },
     openClientPort: async () => {
-      throw new Error('it has waited');
+      throw new Error('finished waiting');
     },
   });
   await asked.promise;
@@ -153,11 +153,11 @@ test('a node that opens its store or waits for others is alive and not ready', a
   await vi.waitUntil(async () => (await probe('/readyz')).includes('waits for an answer of the other nodes'));
   expect(await probe('/healthz')).toBe('200 alive');
   network.cut(7502);
-  await expect(starting).rejects.toThrow('it has waited');
+  await expect(starting).rejects.toThrow('finished waiting');
   await expect(probe('/healthz')).rejects.toThrow('fetch failed');
 });
 
-test('a node waits for no peer that is down, for a silent one not long, and alone for nobody', async () => {
+test('startup waits only briefly for a silent peer, and not at all for a peer that is down or in a one-node cluster', async () => {
   const { clock } = systemEnv();
   const startedMs = clock.monotonicMs();
   const first = await start(configOf('n1', 60_000));

@@ -1,5 +1,5 @@
 /**
- * Linearizable keys whose leader dies or stands still.
+ * Linearizable keys whose leader crashes or hangs.
  *
  * @module-tag slow
  */
@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
-/** What operators are promised is 2 s, on a machine that is not busy with other tests. */
+/** The documented limit is 2 s. This one leaves room for a machine that is busy with other tests. */
 const unavailableMsMax = 6_000;
 const bucket = 'locks';
 let cluster: RealCluster;
@@ -23,7 +23,7 @@ afterAll(() => cluster[Symbol.asyncDispose]());
 test.each([
   ['SIGKILL', 'n1'],
   ['SIGSTOP', 'n2'],
-] as const)('after a %s others write its keys', async (signal, id) => {
+] as const)('other nodes take over the keys of a leader after %s', async (signal, id) => {
   const node = cluster.nodes.find((each) => each.id === id) as RealNode;
   const probe = new AvailabilityProbe(cluster.nodes, { bucket });
   await probe.start();

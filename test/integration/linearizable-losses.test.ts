@@ -1,5 +1,6 @@
 /**
- * Linearizable keys that have lost most of their copies: nobody reads or writes them until somebody accepts it, and no revision comes twice.
+ * Linearizable keys that lose a majority of their replicas are unavailable until an operator recovers the cluster. Revisions are
+ * never reused.
  *
  * @module-tag slow
  */
@@ -17,7 +18,7 @@ const buckets = [{ name: 'locks', conflict_policy: 'linearizable' }];
 const keys = Array.from({ length: 40 }, (_, number) => ({ bucket: 'locks', key: Buffer.from(`k${number}`) }));
 const value = { data: Buffer.from('v'), contentType: '', metadata: {} };
 
-test('two of three nodes are replaced, and a fourth comes, when keys of one partition are of different rounds', async () => {
+test('replaces two of three nodes and adds another while the keys of a partition have different ballots', async () => {
   const settings = { buckets, anti_entropy: { interval_ms: 500 }, cluster: { id: 'local', partitions: 8 } };
   const cluster = await startLocalNodes(3, settings);
   onTestFinished(() => cluster.stop());
@@ -25,7 +26,7 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
   const revisions: number[] = [];
   for (const key of keys) revisions.push((await n1.clients.keyValue.put({ key, value })).revision ?? 0);
   await n1.node.stop({ deadlineMs: 0 });
-  // Others lead its partitions now, in later rounds, and write some of the keys again.
+  // Other nodes take over n1's partitions with higher ballots, and rewrite half of the keys.
   for (let index = 0; index < keys.length; index += 2) {
     const key = keys[index] as (typeof keys)[number];
     const { revision = 0 } = await vi.waitFor(() => n2.clients.keyValue.put({ key, value }), retryBudget);
@@ -51,7 +52,7 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
     expect(read).toMatchObject({ state: 1, revision: revisions[index] });
     if (index % 3 > 0) continue;
     const { revision = 0 } = await vi.waitFor(() => keyValue.put({ key, value }), retryBudget);
-    // Greater than all that the lost nodes may have given.
+    // The revision must be greater than any that the lost nodes could have issued.
     expect(revision / 2 ** 26).toBeGreaterThan(2 ** 18);
     revisions[index] = revision;
   }
@@ -69,7 +70,7 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
     expect(await clients.keyValue.get({ key })).toMatchObject({ state: 1, revision: revisions[index] });
 });
 
-test('two of three nodes come back with empty disks', async () => {
+test('rejects writes until recovery after two of three nodes restart with empty disks', async () => {
   const flags = ['--set', `buckets=${JSON.stringify(buckets)}`, '--set', 'anti_entropy.interval_ms=500'];
   await using cluster = await RealCluster.start({ flags });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];

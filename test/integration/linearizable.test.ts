@@ -1,4 +1,4 @@
-/** Linearizable buckets on three whole nodes. */
+/** Linearizable buckets on a three-node cluster. */
 
 import { afterEach, expect, test } from 'vitest';
 import type { Change, KeyValueServiceClient, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
@@ -29,7 +29,7 @@ function since(revision: number | undefined): PutRequest['condition'] {
   return { test: { $case: 'revision', value: revision ?? 0 } };
 }
 
-test('one of many puts with a condition wins, and all nodes show it', async () => {
+test('exactly one of many conditional puts wins, and all nodes return its value', async () => {
   const nodes = await start();
   const puts = await Promise.all(
     Array.from({ length: 30 }, (_, index) =>
@@ -45,7 +45,7 @@ test('one of many puts with a condition wins, and all nodes show it', async () =
   }
 });
 
-test('revisions grow over deletions, and conditions tell what is there', async () => {
+test('revisions increase across deletions, and a failed condition returns the current state', async () => {
   const [a, b, c] = (await start()) as [KeyValueServiceClient, KeyValueServiceClient, KeyValueServiceClient];
   expect(await a.get({ key })).toMatchObject({ state: 3, revision: 0 });
   const first = await a.put({ key, value: value('1'), condition: since(0) });
@@ -60,7 +60,7 @@ test('revisions grow over deletions, and conditions tell what is there', async (
   expect(deleted.revision).toBeGreaterThan(second.revision as number);
 });
 
-test('a context is a condition, too, and its refusal is an error', async () => {
+test('a context acts as a condition, and a stale context is an error', async () => {
   const [a, b] = (await start()) as [KeyValueServiceClient, KeyValueServiceClient];
   const { context } = await a.put({ key, value: value('1') });
   const causality = { $case: 'context', value: context } as const;
@@ -71,7 +71,7 @@ test('a context is a condition, too, and its refusal is an error', async () => {
   expect(await a.put({ key, value: value('3'), causality: resolved })).toMatchObject({ applied: true });
 });
 
-test('a retry counts once, whichever node it comes to', async () => {
+test('applies a retry once, even through another node', async () => {
   const [a, b] = (await start()) as [KeyValueServiceClient, KeyValueServiceClient];
   const options = { requestId: Buffer.alloc(16, 1) };
   const first = await a.put({ key, value: value('1'), condition: absent, options });
@@ -96,7 +96,7 @@ test('a counter is exact', async () => {
   expect(versions[0]?.body).toMatchObject({ $case: 'merged', value: { count: '60' } });
 });
 
-test('a running total counts once, however often and wherever it is sent', async () => {
+test('applies a running total once, even if it is sent repeatedly through different nodes', async () => {
   const [a, b, c] = (await start()) as [KeyValueServiceClient, KeyValueServiceClient, KeyValueServiceClient];
   const send = (node: KeyValueServiceClient, writerId: Uint8Array, sequence: number, total: string) =>
     node.update({
@@ -108,7 +108,7 @@ test('a running total counts once, however often and wherever it is sent', async
   const responses = await Promise.all([a, b, c, a, b, c].map((node) => send(node, writerId, 1, '5')));
   expect(responses.map((response) => response.value?.count)).toEqual(Array.from({ length: 6 }, () => '5'));
   expect(responses.filter(({ report }) => report?.replayed !== true)).toHaveLength(1);
-  // It has taken back what its second call had added.
+  // The client's third total undoes what its second one added.
   await send(b, writerId, 2, '9');
   expect(await send(c, writerId, 3, '6')).toMatchObject({
     value: { count: '6' },
@@ -120,7 +120,7 @@ test('a running total counts once, however often and wherever it is sent', async
   });
 });
 
-test('batches take conditions, too, and the replicas of what they wrote are equal', async () => {
+test('batches support conditions, and leave the replicas identical', async () => {
   const [a] = (await start()) as [KeyValueServiceClient];
   const keys = Array.from({ length: 50 }, (_, index) => ({ ...key, key: Buffer.from(`b${index}`) }));
   const write = async (text: string): Promise<readonly (boolean | undefined)[]> => {

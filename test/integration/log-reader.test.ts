@@ -1,4 +1,4 @@
-/** Nodes go on whatever becomes of the reader of their log, and of the terminal that they were started from. */
+/** Nodes keep serving regardless of what happens to their log reader or their terminal. */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
@@ -22,7 +22,7 @@ afterEach(async () => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** The other end of a log: a named pipe, whose reader may stand still, go, and come back. */
+/** Reads a log through a named pipe. The reader can stall, disconnect and reconnect. */
 class LogReader {
   readonly #path: string;
   #fd: number;
@@ -34,7 +34,7 @@ class LogReader {
     this.#fd = openSync(this.#path, constants.O_RDWR | constants.O_NONBLOCK);
   }
 
-  /** Starts `kindred` with both its output streams on the pipe. */
+  /** Starts `kindred` with stdout and stderr on the pipe. */
   start(args: readonly string[]): ChildProcess {
     const fd = openSync(this.#path, constants.O_WRONLY);
     const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', fd, fd] });
@@ -43,7 +43,7 @@ class LogReader {
     return child;
   }
 
-  /** Leaves the pipe full, as a reader does that stands still. */
+  /** Fills the pipe, as if the reader had stalled. */
   stall(): void {
     for (const chunk of ['x'.repeat(4096), 'x']) untilNothingMoves(() => writeSync(this.#fd, chunk));
   }
@@ -78,11 +78,11 @@ async function isReady(port: number): Promise<boolean> {
   try {
     return (await fetch(`http://127.0.0.1:${port}/readyz`, { signal: AbortSignal.timeout(1_000) })).ok;
   } catch {
-    return false; // not there yet
+    return false; // not listening yet
   }
 }
 
-/** Two versions of one key, of which the node warns in its log. */
+/** Writes two siblings, which makes the node log a warning. */
 async function putSiblings(port: number): Promise<void> {
   const { keyValue, channel } = clientsOf(`127.0.0.1:${port}`);
   const key = { key: Buffer.from('k') };
@@ -98,12 +98,12 @@ const warnOfTwo = ['--set', 'buckets=[{name: default, siblings_warn: 2}]'];
 test.each([
   ['one node, JSON', (member: string) => ['server', '--member', member, '--log-format', 'json']],
   [
-    'one node, lines for people',
+    'one node, pretty',
     (member: string) => ['server', '--member', member, '--log-format', 'pretty'],
   ],
-  ['nodes of a host', (member: string) => ['server', '--nodes', 'n1', '--member', `${member}/host`]],
+  ['several nodes per host', (member: string) => ['server', '--nodes', 'n1', '--member', `${member}/host`]],
   ['dev', (_: string, base: number) => ['dev', '--nodes', '1', '--port-base', `${base}`, '--ephemeral']],
-])('a log reader that is stuck, goes and comes back costs no service: %s', async (name, argumentsOf) => {
+])('keeps serving while the log reader stalls, disconnects and reconnects: %s', async (name, argumentsOf) => {
   const base = await freePortBase(1);
   const reader = new LogReader(name);
   reader.stall();
@@ -121,14 +121,14 @@ test.each([
   await expect.poll(() => reader.read(), retryBudget).toContain('a key has 2 siblings');
 
   reader.stall();
-  // What a closed terminal sends to all that was started from it. With nohup, as here without a terminal, it means nothing:
-  // otherwise SIGTERM would be the second signal, which ends the process at once and with another exit code.
+  // A closing terminal sends SIGHUP. A process without a terminal, as under nohup, must ignore it. Otherwise SIGTERM would count as
+  // the second signal, which exits immediately with a different code.
   child.kill('SIGHUP');
   child.kill('SIGTERM');
   expect(await ended).toBe(0);
 });
 
-test('a node whose parent ends unasked stops, and not with 0; it counts the log lines that the parent lost', async () => {
+test('a node counts the log lines that its parent lost, and exits with a failure if the parent dies', async () => {
   const base = await freePortBase(1);
   const member = `n1@127.0.0.1:${base}:${base + 100}:${base + 200}`;
   const child = spawn(

@@ -1,4 +1,4 @@
-/** A member that was declared lost comes back with its data, after the others have taken back the change that it took part in. */
+/** A member that was declared lost returns with its data, after the others have aborted the change that it took part in. */
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -10,7 +10,7 @@ import { systemEnv } from '../../src/env/system-env.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
-/** Its content outlives the node. */
+/** Keeps its data when the node stops. */
 class Disk extends ControlledEngine {
   override async close(): Promise<void> {}
 }
@@ -61,7 +61,7 @@ afterEach(async () => {
   for (const id of [...nodes.keys()]) await stop(id);
 });
 
-test('it drops the records that it has copied, because their keys may be deleted before it owns them again', async () => {
+test('drops the records copied for an aborted change, because their keys may be deleted before it replicates them again', async () => {
   const disks = new Map(ids.map((id) => [id, new Disk()]));
   for (const [id, disk] of disks) await start(id, disk);
   await expect
@@ -82,7 +82,7 @@ test('it drops the records that it has copied, because their keys may be deleted
     await second.records.merge(key, outcome.bytes, { sync: true, restoreCorrupt: false });
   }
   const { administration } = of('n1').reconfiguration;
-  /** Keys that n2 does not own, and has a record of. */
+  /** Returns the keys that n2 stores but is not a replica of. */
   const foreign = () =>
     keys.filter(
       (key) => !replicasOf(key).includes(nodeId('n2')) && of('n2').records.readStored(key).kind === 'found',

@@ -1,4 +1,4 @@
-/** Nodes that read a new storage format, and nodes that do not. */
+/** Storage format upgrades in clusters where only some nodes can read the new format. */
 
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -24,8 +24,8 @@ afterEach(async () => {
 });
 
 /**
- * All of node `number` in a cluster of `count` but its doors. `reads`: the newest format that its release reads. `undefined`: it runs this
- * release.
+ * Starts node `number` of `count` without its client and HTTP ports. `reads` is the newest format that it supports, or undefined
+ * for that of this release.
  */
 async function start(
   number: number,
@@ -55,14 +55,14 @@ async function start(
   return parts;
 }
 
-test.each([1, 3])('a cluster of %i takes a format that all read, and then writes it', async (count) => {
+test.each([1, 3])('a cluster of %i adopts a format that all nodes support, and then writes it', async (count) => {
   for (let number = 1; number <= count; number++) await start(number, count, 2);
   const formats = (): number[][] =>
     nodes.map(({ store }) => [store.identity.format, store.identity.writtenFormat]);
   await expect.poll(formats).toEqual(nodes.map(() => [2, 2]));
 });
 
-test('a node that takes the format of another leaves those that cannot read it', async () => {
+test('a node that adopts the format of a peer disconnects from peers that cannot read it', async () => {
   const empty = await start(1, 3, 2);
   const earlier = await start(2, 3, 1);
   const isConnected = (): boolean[] => [empty.peers.isUp(nodeId('n2')), earlier.peers.isUp(nodeId('n1'))];
@@ -72,7 +72,7 @@ test('a node that takes the format of another leaves those that cannot read it',
   await expect.poll(isConnected).toEqual([false, false]);
 });
 
-test('the format of closed epochs waits for the last member that reads formats up to 3', async () => {
+test('the compaction format is adopted only after the last member limited to format 3 is upgraded', async () => {
   const [first] = [await start(1, 3, undefined, 3), await start(2, 3, undefined, 3)];
   const earlier = await start(3, 3, 3, 3);
   await expect.poll(() => first.peers.isUp(nodeId('n2')) && first.peers.isUp(nodeId('n3'))).toBe(true);
@@ -87,7 +87,7 @@ test('the format of closed epochs waits for the last member that reads formats u
   await expect.poll(formats).toEqual([4, 4, 4]);
 });
 
-test('the first key with a group waits for the last member that reads formats up to 7', async () => {
+test('grouped keys are rejected until the last member limited to format 7 is upgraded', async () => {
   const [first] = [await start(1, 3, undefined), await start(2, 3, undefined)];
   const earlier = await start(3, 3, 7);
   await expect.poll(() => first.peers.isUp(nodeId('n2')) && first.peers.isUp(nodeId('n3'))).toBe(true);

@@ -1,4 +1,4 @@
-/** The package as npm makes it, unpacked outside of the checkout beside what it depends on: every part of a cluster runs from it. */
+/** Tests the npm package, unpacked outside the checkout with only its declared dependencies. */
 
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
@@ -29,7 +29,7 @@ beforeAll(async () => {
     '--strip-components=1',
   ]);
   files.push(...(readdirSync(join(modules, 'kindred-db'), { recursive: true }) as string[]));
-  // What npm would install beside it. Links to single packages, so that nothing else of the checkout can be reached.
+  // Link each dependency separately, so that the package can't reach anything else in the checkout.
   const { dependencies } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')).packages[''];
   for (const name of Object.keys(dependencies)) {
     mkdirSync(join(modules, name, '..'), { recursive: true });
@@ -38,7 +38,7 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** How many files a command loads, which is most of what a short one costs. */
+/** Returns the number of files that a command loads, which dominates the run time of a short command. */
 async function loadedFiles(args: readonly string[]): Promise<number> {
   const coverage = mkdtempSync(join(folder, 'coverage-'));
   await run(process.execPath, [program, ...args], { env: { ...process.env, NODE_V8_COVERAGE: coverage } });
@@ -47,14 +47,14 @@ async function loadedFiles(args: readonly string[]): Promise<number> {
   return result.filter(({ url }: { url: string }) => url.startsWith('file:')).length;
 }
 
-test('it has compiled code only, and leaves nothing in the checkout', () => {
+test('contains only compiled code, and packing leaves no build output in the checkout', () => {
   expect(files).toContain(join('dist', 'main.js'));
   expect(files.filter((name) => /\.test\.|\.ts$/.test(name))).toEqual([]);
   expect(files.length).toBeLessThan(100);
   expect(readdirSync(root)).not.toContain('dist');
 });
 
-test('npm compiles a checkout that it installs from git, and leaves one that somebody works in', async () => {
+test('the prepare script compiles an install from git, but not a development checkout', async () => {
   const checkout = join(folder, 'checkout');
   for (const name of ['src', 'clients/typescript/src', 'tools', 'package.json', 'tsconfig.json']) {
     cpSync(join(root, name), join(checkout, name), { recursive: true });
@@ -69,7 +69,7 @@ test('npm compiles a checkout that it installs from git, and leaves one that som
   expect(await prepare(folder)).toContain('dist');
 });
 
-test('a cluster starts from it, and takes a value', async () => {
+test('starts a cluster that stores a value', async () => {
   const portBase = await freePortBase(2);
   const args = [program, 'dev', '--nodes', '2', '--ephemeral', '--port-base', String(portBase)];
   const cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
@@ -85,7 +85,7 @@ test('a cluster starts from it, and takes a value', async () => {
   }
 });
 
-test('it says its version, and loads little for that', async () => {
+test('prints its version and loads only a few files to do so', async () => {
   const { stdout } = await run(process.execPath, [program, '--version']);
   expect(stdout.trim()).toBe(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version);
   expect(await loadedFiles(['--version'])).toBeLessThan(15);

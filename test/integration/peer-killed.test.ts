@@ -1,4 +1,4 @@
-/** A peer's process dies without a word: link and liveness know it from the broken connections. */
+/** The peer link and the failure detector notice a killed or paused peer process. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -76,7 +76,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
   return { link, liveness };
 }
 
-test('kill -9 is known from the broken channels, before silence could tell, and calls under way are lost', async () => {
+test('detects kill -9 from broken connections before heartbeats time out, and reports in-flight calls as lost', async () => {
   const { child, port } = await startPeer();
   const { link, liveness } = watch(port);
   await expect.poll(() => link.connected && liveness.state('n2') === 'up').toBe(true);
@@ -96,7 +96,7 @@ test('kill -9 is known from the broken channels, before silence could tell, and 
   expect(liveness.isUp('n2')).toBe(false);
 });
 
-test('a stopped process is suspect, then failed, and up again when it goes on', async () => {
+test('a paused process becomes suspect, then failed, and is up again after it resumes', async () => {
   const { child, port } = await startPeer();
   const { liveness } = watch(port);
   await expect.poll(() => liveness.state('n2')).toBe('up');

@@ -1,4 +1,4 @@
-/** Every method on the client port against every kind of caller: who gets in, and who is told what. */
+/** Checks the authorization of every client RPC for every kind of caller. */
 
 import { fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
@@ -28,8 +28,8 @@ const value = { data: Buffer.from('x') };
 const settings = {};
 
 /**
- * What each method takes, and a request for it that does no harm. `any`: whoever may do anything there. `somewhere`: also those who may do
- * something in another bucket. Several verbs: all of them.
+ * The permission that each method requires, and a harmless request for it. `any` means any verb on the target, and `somewhere`
+ * means any verb on any bucket. A list of verbs requires all of them.
  */
 const methods: Readonly<Record<string, readonly [takes: string, request?: object]>> = {
   'KeyValueService/Get': ['read', { key }],
@@ -113,10 +113,10 @@ const verbs = ['read', 'write', 'delete', 'inspect', 'operate', 'administer'] as
 const wireVerb = (verb: Lowercase<VerbName>): Verb => Verb[`VERB_${verb.toUpperCase() as VerbName}`];
 
 let cluster: LocalNodes;
-/** What each kind of caller shows. */
+/** The token that each kind of caller presents. */
 const tokens = new Map<Caller, string>([['a wrong token', newToken().text]]);
 
-/** An identity with one role, whose token is that of this kind of caller. */
+/** Returns the changes that create an identity, a role and a token for this kind of caller. */
 function identityFor(
   caller: Caller,
   grant: { readonly verbs: readonly Verb[]; readonly bucket: string; readonly prefix?: string } | undefined,
@@ -160,13 +160,13 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-/** The code that a call of any kind ends with. Of a stream, the first answer counts, and its first item. */
+/** Calls a method and returns its status code. For a stream, returns the code of the first item in the first response. */
 async function codeOf(name: string, metadata: Metadata): Promise<number> {
   const [service = '', method = ''] = name.split('/');
   const definition = definitions.find(({ fullName }) => fullName.endsWith(`.${service}`));
   const described = Object.entries(definition?.methods ?? {}).find(([, one]) => one.name === method);
   if (definition === undefined || described === undefined)
-    throw new Error(`${name} is not among the definitions`);
+    throw new Error(`${name} is not in the service definitions`);
   const { channel } = (cluster.nodes[0] as LocalNode).clients;
   const client = createClientFactory().create(definition as typeof KeyValueServiceDefinition, channel);
   const call = client[described[0] as 'get'] as unknown as (
@@ -202,7 +202,7 @@ interface Response {
   readonly status?: { readonly code?: number };
 }
 
-test('the table has every method that clients can call', () => {
+test('the table covers every client RPC', () => {
   const set = fromBinary(FileDescriptorSetSchema, descriptors);
   const all = set.file.flatMap((file) =>
     file.service.flatMap((service) => service.method.map((method) => `${service.name}/${method.name}`)),
@@ -213,13 +213,13 @@ test('the table has every method that clients can call', () => {
 const strangers: readonly Caller[] = ['nobody', 'a wrong token', 'a revoked token', 'an expired token'];
 const others: readonly Caller[] = [...verbs, 'no roles', 'other bucket', 'other keys', 'admin'];
 
-/** Who may call a method that takes this. */
+/** Returns the callers that may call a method with this requirement. */
 function admitted(takes: string, name: string): readonly Caller[] {
   if (takes === 'nothing') return [...strangers, ...others];
   if (takes === 'somewhere') return others.filter((caller) => caller !== 'no roles');
   if (takes.includes(',')) return ['admin'];
   if (takes !== 'any') return [takes as Caller, 'admin'];
-  // These are about the whole bucket, so that one key is enough.
+  // These methods describe the whole bucket, so a grant on any of its keys is enough.
   const isOfBucket = name.endsWith('GetBucket') || name.endsWith('GetPlacement');
   return [...verbs, 'admin', ...(isOfBucket ? (['other keys'] as const) : [])];
 }

@@ -1,4 +1,4 @@
-/** What an operator does on purpose is no reason for a warning. What happens unasked is one. */
+/** Nodes log warnings for unexpected events, but not for deliberate operator actions. */
 
 import { expect, test } from 'vitest';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
@@ -8,7 +8,7 @@ function warnings(node: RealNode): readonly string[] {
   return lines.filter((line) => !line.startsWith('{"level":"info"')).map((line) => `${node.id}: ${line}`);
 }
 
-test('a first start, one node after the other, and a planned restart log no warnings, and a crash does', async () => {
+test('logs no warnings for a staggered first start or a planned restart, but does for a crash', async () => {
   await using cluster = await RealCluster.plan({ flags: quickFlags });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
   for (const node of cluster.nodes) {

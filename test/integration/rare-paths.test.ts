@@ -1,4 +1,4 @@
-/** Whole nodes that take the rare paths often: every promise holds, and the paths are really there. */
+/** Triggers fault injection points often on full nodes, and checks that the points are reached and that every guarantee holds. */
 
 import { expect, test } from 'vitest';
 import type { RarePath } from '../../src/env/rare-path.ts';
@@ -12,7 +12,7 @@ import type { Clients } from '../support/grpc/client-port.ts';
 const keys = 40;
 const rounds = 4;
 
-/** What serves clients. Where hints are handed over `hint-replay.test.ts` has them. */
+/** The fault injection points on the request path. `hint-replay.test.ts` covers those of hint replay. */
 const expected: readonly RarePath[] = [
   'admission-refuses',
   'epoch-lease-of-one',
@@ -35,7 +35,7 @@ const expected: readonly RarePath[] = [
 
 const atAll = { strength: { $case: 'consistency' as const, value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } };
 
-/** Refusals are one of the rare paths: whoever is refused comes again. */
+/** Retries a failed attempt, because some injected faults reject requests. */
 async function again<T>(attempt: (times: number) => Promise<T>): Promise<T> {
   for (let times = 0; ; times++) {
     try {
@@ -46,11 +46,11 @@ async function again<T>(attempt: (times: number) => Promise<T>): Promise<T> {
   }
 }
 
-/** One put, by a pipeline of its own. Rejects when it was not acknowledged. */
+/** Sends one put on a new pipeline. Rejects if the put is not acknowledged. */
 async function put(to: Clients, operation: Operation): Promise<void> {
   let acknowledged = false;
   async function* requests(): AsyncGenerator<{ operations: Operation[] }> {
-    // A second operation, so that the first is in flight when it comes.
+    // The second operation arrives while the first is in flight.
     const second: Operation = { id: 2, op: { $case: 'get', value: getOf(operation) }, timeout: undefined };
     yield { operations: [operation, second] };
   }
@@ -64,12 +64,12 @@ function getOf({ op }: Operation): GetRequest {
   return { key: op?.$case === 'put' ? op.value.key : undefined, options: undefined };
 }
 
-test('writes count once and are read back, whatever rare paths are taken', async () => {
+test('applies each write once and reads it back despite injected faults', async () => {
   const random = new SeededRandom(7);
   const taken = new Set<RarePath>();
   let often = true;
   const rarePath = (path: RarePath): boolean => {
-    // Each for certain the first time, because some are offered a few times only.
+    // Always trigger a point the first time, because some points are reached only a few times.
     if (!often || (taken.has(path) && !random.percent(20))) return false;
     taken.add(path);
     return true;
@@ -103,8 +103,8 @@ test('writes count once and are read back, whatever rare paths are taken', async
             timeout: undefined,
           };
           await again((times) => put(pick(index + round + times), operation));
-          // At ALL: a refused attempt may have left its version on one replica, and a context that did not cover it would
-          // leave it beside the next value (docs/develop/retries.md, on retries through another node).
+          // Read at ALL. A rejected attempt may have left its version on one replica, and that version would become a sibling
+          // unless the context covers it. See docs/develop/retries.md on retries through another node.
           const got = await again((times) => pick(index + times).keyValue.get({ key, options: atAll }));
           const values = got.versions.map(({ body }) =>
             body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'deleted',
@@ -114,7 +114,7 @@ test('writes count once and are read back, whatever rare paths are taken', async
         }
       }),
     );
-    // Those of background work (hints for refused writes, comparisons, trees) come only where the run is long enough.
+    // Points in background work (hints, anti-entropy, Merkle trees) aren't required, because only a long run reaches them.
     expect(expected.filter((path) => !taken.has(path))).toEqual([]);
   } finally {
     often = false;

@@ -1,5 +1,5 @@
 /**
- * Nodes that were declared lost and live, and parts of a cluster that have declared each other lost.
+ * Nodes that are still running after being declared lost, and two sides of a partition that declare each other lost.
  *
  * @module-tag slow
  */
@@ -17,10 +17,10 @@ import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 const ports = { n1: 7501, n2: 7502 };
 const retryBudget = { timeout: 20_000, interval: 20 };
 
-/** Counts the streams that have ended, by channel and port. */
+/** Records the channel and port of each stream that closes. */
 class CountingNetwork extends MemoryNetwork {
   readonly ended: string[] = [];
-  /** Whether nodes can ask those for their map that refuse them. */
+  /** Whether a node can fetch the cluster map from a peer that rejects its handshake. */
   tellsMaps = true;
 
   override dial(
@@ -38,9 +38,9 @@ type Name = keyof typeof ports;
 
 interface Started extends NodeParts {
   readonly engine: ControlledEngine;
-  /** Why its store has stopped. */
+  /** The error codes with which the store has failed. */
   readonly failures: string[];
-  /** What it has logged. */
+  /** Returns the log output so far. */
   readonly logged: () => string;
 }
 
@@ -74,7 +74,7 @@ async function start(network: CountingNetwork, id: Name, engine = new Controlled
   return { ...parts, engine, failures, logged: () => logged };
 }
 
-/** Two nodes that do not hear each other any more. */
+/** Starts two nodes and partitions the network between them. */
 async function divided(): Promise<readonly [CountingNetwork, Started, Started]> {
   const network = new CountingNetwork({ env: systemEnv() });
   const [n1, n2] = [await start(network, 'n1'), await start(network, 'n2')];
@@ -91,7 +91,7 @@ async function recover({ reconfiguration }: Started, lost: Name): Promise<void> 
   }, retryBudget);
 }
 
-/** `anew`: the streams from before are gone. */
+/** Heals the network partition. With `anew`, also closes the existing streams. */
 function mend(network: CountingNetwork, { anew = false } = {}): void {
   for (const port of Object.values(ports)) {
     if (anew) network.cut(port);
@@ -99,7 +99,7 @@ function mend(network: CountingNetwork, { anew = false } = {}): void {
   }
 }
 
-test('a node that lives ends when it hears that it was declared lost, and does not come back empty by itself', async () => {
+test('a running node stops when it learns that it was declared lost, and does not automatically rejoin empty', async () => {
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   mend(network);
@@ -109,7 +109,7 @@ test('a node that lives ends when it hears that it was declared lost, and does n
   await expect(start(network, 'n2', await n2.engine.copy())).rejects.toMatchObject({ code: 'removed' });
 });
 
-/** Resolves when n2 has asked n1 for its map, and n1 has refused it several times since. */
+/** Waits until n2 has requested the map from n1, and n1 has rejected several more handshakes. */
 async function rejectedAgain(network: CountingNetwork): Promise<void> {
   await vi.waitUntil(() => network.ended.includes('joining 7501'), retryBudget);
   const rejections = (): number => network.ended.filter((end) => end === 'control 7501').length;
@@ -117,7 +117,7 @@ async function rejectedAgain(network: CountingNetwork): Promise<void> {
   await vi.waitUntil(() => rejections() > before + 1, retryBudget);
 }
 
-test('a node that was declared lost does not come back empty because it could not ask for the map that says so', async () => {
+test('a node that was declared lost does not rejoin empty if it cannot fetch the new map', async () => {
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   network.tellsMaps = false;
@@ -128,7 +128,7 @@ test('a node that was declared lost does not come back empty because it could no
   expect(n2.failures).toEqual(['left-behind']);
 });
 
-test('nor because it was refused once more while its disk took that map', async () => {
+test('a node that was declared lost does not rejoin empty if it is rejected again while saving the new map', async () => {
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   n2.engine.hold();
@@ -140,20 +140,20 @@ test('nor because it was refused once more while its disk took that map', async 
   expect(n2.failures).toEqual(['left-behind']);
 });
 
-test('two parts that have declared each other lost refuse each other, and neither ends nor follows the other', async () => {
+test('two sides that declared each other lost reject each other, keep running and keep their own maps', async () => {
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   await recover(n2, 'n1');
   const bucket = n2.layout.buckets.get('default');
-  if (bucket === undefined) throw new Error('there is always one');
-  // So its map is newer than that of the other part.
+  if (bucket === undefined) throw new Error('the default bucket is missing');
+  // Make n2's map newer than n1's.
   await n2.reconfiguration.administration.createBucket({ ...bucket, name: 'later' });
   const maps = [n1, n2].map(({ layout }) => layout.map);
   expect(maps.map(({ number }) => number)).toEqual([2_000_000, 2_000_001]);
   mend(network);
   await vi.waitUntil(() => [n1, n2].every(({ logged }) => logged().includes('do not talk')), retryBudget);
   network.ended.length = 0;
-  // Each has heard what the other one thinks of it, and n1 has been told the newer map.
+  // Wait until each node has rejected the other's handshake, and n1 has fetched the newer map.
   const heard = ['control 7501', 'control 7502', 'joining 7502'];
   await vi.waitUntil(() => heard.every((end) => network.ended.includes(end)), retryBudget);
   expect([n1, n2].map(({ layout }) => layout.map)).toEqual(maps);

@@ -1,4 +1,4 @@
-/** A node that is started on an older copy of its data directory: no dot names two writes, and the replicas end equal. */
+/** A node that starts on an old copy of its data directory must not reuse a dot, and the replicas must converge. */
 
 import { cp, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -61,7 +61,7 @@ async function stop(name: Name): Promise<void> {
 async function allUp(): Promise<void> {
   const up = (): boolean =>
     [...nodes.values()].every(({ peers }) => names.every((name) => peers.isUp(nodeId(name))));
-  // Ended by the time-out of the test, if it never comes true.
+  // The test's timeout bounds this loop.
   while (!up()) await new Promise((resolve) => setImmediate(resolve));
 }
 
@@ -93,7 +93,7 @@ async function put(
     encodeForwarded: () => new Uint8Array(0),
     passedOnUnder: 1,
   });
-  if (result.kind !== 'written') throw new Error('every node is a home here');
+  if (result.kind !== 'written') throw new Error('unexpected forward: every node is a replica');
   return result;
 }
 
@@ -104,14 +104,14 @@ async function get(at: Name, level: ConsistencyLevel): Promise<ReadResult> {
 const valuesOf = ({ record }: ReadResult): readonly string[] =>
   (record?.versions ?? []).map(({ value }) => Buffer.from(value ?? []).toString()).sort();
 
-test('a write on a restored node does not take a dot that was given out after the copy was made', async () => {
+test('a restored node does not reuse a dot that was issued after the backup', async () => {
   const first = await put('n1', 'one', 'all');
   await stop('n1');
   await cp(directory('n1'), directory('backup'), { recursive: true });
   await start('n1');
   await allUp();
   const second = await put('n1', 'two', 'all');
-  // The copy does not know this one, and would count on to the same number.
+  // The backup doesn't include this write, so its counter would produce the same dot again.
   expect(second.dot).toEqual({ ...first.dot, counter: first.dot.counter + 1 });
 
   await stop('n1');
@@ -122,6 +122,6 @@ test('a write on a restored node does not take a dot that was given out after th
   const third = await put('n1', 'three', 'all');
   expect(third.dot.replica).not.toBe(first.dot.replica);
 
-  // Neither is lost: the restored node wrote without having seen the second.
+  // Both values survive as siblings, because the restored node had not seen the second write.
   for (const name of names) expect(valuesOf(await get(name, 'all'))).toEqual(['three', 'two']);
 });

@@ -33,7 +33,8 @@ test('revisions and tokens keep increasing through two restores, even those issu
     await lost.cluster.createBucket({ name, settings: { conflict_policy: 'linearizable' } });
   await lost.put(balance);
 
-  // The first restore has only the clock to go by for the empty bucket. The second one follows too soon for the clock.
+  // For the empty bucket, the first restore can rely only on the clock. The second restore follows too quickly for the clock to
+  // help.
   for (const bucket of [[], ['--bucket', 'locks']]) {
     const backup = join(directory, `backup-${bucket.length}`);
     await lost.kindred('backup', backup);

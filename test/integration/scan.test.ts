@@ -1,4 +1,4 @@
-/** Scans of three whole nodes. */
+/** Scans on a three-node cluster. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import {
@@ -58,7 +58,7 @@ function keysOf(responses: readonly ScanResponse[]): string[] {
 const names = (count: number, prefix = 'k'): string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
-test.each(['rows', 'last', 'locks', 'single'])('all keys of a bucket are rows, once: %s', async (bucket) => {
+test.each(['rows', 'last', 'locks', 'single'])('returns every key of a bucket exactly once: %s', async (bucket) => {
   const keys = names(300);
   await put(bucket, keys);
   await node(0).delete({ key: { bucket, key: Buffer.from('k7') } });
@@ -73,7 +73,7 @@ test.each(['rows', 'last', 'locks', 'single'])('all keys of a bucket are rows, o
   expect(counted.at(-1)).toMatchObject({ done: true, progress: { rows: 299 } });
 });
 
-test('with versions a row has what Get answers', async () => {
+test('a row with versions matches the response of Get', async () => {
   await put('rows', ['v/1', 'v/2']);
   await put('locks', ['v/1']);
   const changes: Change[] = [{ path: [], change: { $case: 'count', value: '3' } }];
@@ -95,7 +95,7 @@ const levels: Readonly<Record<string, ConsistencyLevel>> = {
   locks: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
 };
 
-test('bounds, and a limit; the token of any message goes on through every node', async () => {
+test('applies bounds and a limit, and resumes through any node', async () => {
   const keys = names(40, 'b/');
   await put('rows', [...keys, 'a', 'c']);
   const range = { bucket: 'rows', prefix: Buffer.from('b/') };
@@ -115,11 +115,11 @@ test('bounds, and a limit; the token of any message goes on through every node',
     if (last.done) break;
   }
   expect(found.sort()).toEqual([...keys].sort());
-  // Where a scan was done, nothing is left.
+  // Resuming a completed scan returns no rows.
   expect(await scan({ range, resumeToken }, 1)).toMatchObject([{ rows: [], done: true }]);
 });
 
-test('a group is read backwards in pieces, through any node, and its tokens go in one direction', async () => {
+test('scans a group in reverse, resumes through any node, and rejects the token for a forward scan', async () => {
   const group = Buffer.from('backwards');
   const all = names(25, 'r').sort();
   await Promise.all(
@@ -148,7 +148,7 @@ test('a group is read backwards in pieces, through any node, and its tokens go i
   }
 });
 
-test('each group of a bucket is a row, once, in pieces and through any node', async () => {
+test('lists every group of a bucket exactly once, resuming through any node', async () => {
   const key = (group: string, name: string) => ({
     bucket: 'single',
     group: Buffer.from(group),
@@ -182,7 +182,7 @@ test('each group of a bucket is a row, once, in pieces and through any node', as
   expect(failure).toMatchObject({ code: 3, detail: { reason: 21, field: 'range' } });
 });
 
-test('a token of another scan is refused, and what belongs to one key', async () => {
+test('rejects an invalid resume token, a token from another scan and an unknown content type', async () => {
   const [{ resumeToken }] = (await scan({ range: { bucket: 'rows' }, limit: 1 })) as [ScanResponse];
   const rejections: readonly [Partial<ScanRequest>, number, string][] = [
     [{ resumeToken, content: Content.CONTENT_VERSIONS }, 29, 'resume_token'],
@@ -199,7 +199,7 @@ async function drain(request: Request, options: Parameters<KeyValueServiceClient
   for await (const _ of node(0).scan(request, options));
 }
 
-test.each(['rows', 'last', 'locks'])('keys of a group live together, in order: %s', async (bucket) => {
+test.each(['rows', 'last', 'locks'])('stores the keys of a group in one partition, in order: %s', async (bucket) => {
   const group = Buffer.from('user/7');
   const key = (name: string) => ({ bucket, group, groupKey: Buffer.from(name) });
   const all = names(30, 'g');

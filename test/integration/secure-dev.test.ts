@@ -1,4 +1,4 @@
-/** `kindred dev --secure`: the commands that it prints work as they are, and nodes join over TLS. */
+/** The commands that `kindred dev --secure` prints work verbatim, and nodes join over TLS. */
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
 
-test('a secured cluster, and what it prints', async () => {
+test('the printed commands work against a secure cluster, and a new node joins it', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred secure-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const portBase = await freePortBase(4);
@@ -36,7 +36,7 @@ test('a secured cluster, and what it prints', async () => {
   expect(await shell(exported, status)).toMatch(/2 of 2 nodes up(.|\n)*certificate(.|\n)*36[45]d/);
   expect(grpcurl).toMatch(/^grpcurl -cacert '.*ca\.crt' -cert .* -key .* -d /);
   if (await run('grpcurl', ['--version']).catch(() => undefined)) await shell(grpcurl);
-  // Nobody gets in without a certificate.
+  // A client without a certificate is rejected.
   await expect(shell(`npx kindred get greeting -e 127.0.0.1:${portBase}`)).rejects.toThrow(/takes TLS only/);
 
   const joinsFrom = dev.lines.length;

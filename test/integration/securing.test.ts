@@ -1,6 +1,6 @@
 /**
- * A cluster moves from plain text to TLS, changes its certificates again and again, and moves to another authority, while a client writes.
- * Nothing that the client was told is lost, and no call fails but those to nodes that are being restarted.
+ * A cluster moves from plaintext to TLS, rotates its certificates repeatedly and switches to a new CA, all while a client writes.
+ * No acknowledged write is lost, and only calls to restarting nodes fail.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -15,10 +15,10 @@ import { TestAuthority } from '../support/tls/test-authority.ts';
 
 type Tls = ConstructorParameters<typeof ClusterClient>[1]['tls'];
 
-/** Writes keys one after the other, each through any node, until it is stopped. */
+/** Writes keys sequentially through any node until it is stopped. */
 class Writer {
   readonly acknowledged: string[] = [];
-  /** Of single attempts, also where another node has taken the write. */
+  /** The errors of individual attempts, including those that succeeded on another node. */
   readonly failures: unknown[] = [];
   readonly #endpoints: readonly string[];
   #client: ClusterClient;
@@ -35,12 +35,12 @@ class Writer {
     return new ClusterClient(this.#endpoints, { timeoutMs: 5_000, tls });
   }
 
-  /** Later writes come over TLS. */
+  /** Sends later writes with these TLS settings. */
   move(tls: Tls): void {
     this.#client = this.#connect(tls);
   }
 
-  /** Rejects if a write has failed at all nodes. */
+  /** Rejects if a write failed on all nodes. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#done;
@@ -79,7 +79,7 @@ async function put(
 
 const addressOf = (node: RealNode): string => `127.0.0.1:${node.ports.client}`;
 
-/** A write at ALL through the node: it reaches every other, and they answer. */
+/** Waits until a write at ALL succeeds through the node, which proves that it can reach every peer. */
 async function reachesAll(node: RealNode, tls: Tls): Promise<void> {
   const client = new ClusterClient([addressOf(node)], { timeoutMs: 2_000, tls });
   await until(async () => {
@@ -95,7 +95,7 @@ async function certify(folder: string, node: RealNode, authority: TestAuthority)
   writeFileSync(join(folder, `${node.id}.crt`), certificate);
 }
 
-test('a running cluster is secured step by step, and gets another authority', { tags: 'slow' }, async () => {
+test('enables TLS step by step on a running cluster, and then switches to a new CA', { tags: 'slow' }, async () => {
   await using cluster = await RealCluster.start({ flags: ['--set', 'tls.reload_ms=50'] });
   const folder = join(cluster.directory, 'certs');
   mkdirSync(folder);
@@ -122,7 +122,7 @@ test('a running cluster is secured step by step, and gets another authority', { 
     node.start(settings(node, clients, peers));
     await node.ready();
     shownTo.set(node, clients === 'required' ? tls : undefined);
-    // The others have to see it again before the next one stops.
+    // The peers must reconnect to this node before the next one stops.
     for (const each of cluster.nodes) await reachesAll(each, shownTo.get(each));
   };
   for (const node of cluster.nodes) await restart(node, 'optional', 'optional');
@@ -130,7 +130,7 @@ test('a running cluster is secured step by step, and gets another authority', { 
   for (const node of cluster.nodes) await restart(node, 'optional', 'preferred');
   for (const node of cluster.nodes) await restart(node, 'required', 'required');
 
-  /** Every node has taken what `change` has written. */
+  /** Runs `change`, and waits until every node has reloaded its certificates. */
   const reloaded = async (change: () => Promise<void> | void): Promise<void> => {
     const taken = (node: RealNode): number => node.log.split('new certificates are in use').length;
     const before = cluster.nodes.map(taken);
@@ -143,7 +143,7 @@ test('a running cluster is secured step by step, and gets another authority', { 
       for (const node of cluster.nodes) await certify(folder, node, old);
     });
     for (const node of cluster.nodes) {
-      // A new connection, and a single attempt.
+      // Use a new connection to a single node, so that failover can't hide an error.
       const client = new ClusterClient([addressOf(node)], { timeoutMs: 5_000, tls });
       await put(client, `round ${round}`, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
       client.close();

@@ -1,4 +1,7 @@
-/** The survival campaigns in the smallest size: that the harness works, and tells a promise that was broken. `npm run survive` is the whole. */
+/**
+ * Minimal survival campaigns that check that the harness works and reports a violated guarantee. `npm run survive` runs them at
+ * full size.
+ */
 
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -45,7 +48,7 @@ test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as con
   },
 );
 
-test('the command line says what there is, and refuses what it does not understand', () => {
+test('the command lists the campaigns and rejects invalid arguments', () => {
   const run = (...args: readonly string[]): { readonly status: number | null; readonly said: string } => {
     const { status, stdout, stderr } = spawnSync(process.execPath, [main, ...args], { encoding: 'utf8' });
     return { status, said: stdout + stderr };
@@ -60,14 +63,14 @@ test('the command line says what there is, and refuses what it does not understa
   });
 });
 
-test('gaps between acknowledgements, within a window', () => {
+test('finds the longest gap between acknowledgments within a window', () => {
   expect(longestGapMs([90, 100, 110, 500, 510], 105, 520)).toBe(390);
   expect(longestGapMs([90, 100], 100, 700)).toBe(600);
   expect(longestGapMs([], 0, 50)).toBe(50);
   expect(longestGapMs([10, 20, 5_000], 0, 100)).toBe(80);
 });
 
-test('figures, and the metrics they come from', () => {
+test('checks and formats figures, and parses metrics', () => {
   expect(atMost('a', 2, 2, 's').kept).toBe(true);
   expect(atMost('a', 2.1, 2, 's').kept).toBe(false);
   expect(atLeast('a', 1, 2, '').kept).toBe(false);

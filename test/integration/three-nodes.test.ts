@@ -1,4 +1,6 @@
-/** Three whole nodes in one process, but for the doors: real coordinators, replicas, stores and peer links over a network in memory. */
+/**
+ * Three nodes in one process, with real coordinators, replicas, stores and peer links on an in-memory network, but no client ports.
+ */
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -40,7 +42,7 @@ class InProcessCluster {
     return cluster;
   }
 
-  /** Starts a node over what its earlier life stored. */
+  /** Starts a node on the data from its previous run, if there is any. */
   async startNode(name: string): Promise<void> {
     const lines = Array.from(
       { length: this.#members },
@@ -54,7 +56,7 @@ log: { level: silent }\nnode: ${name}\n`;
     const { config } = parseConfig({ file: { name: 'test.yaml', text } });
     const engine = this.engines.get(name) ?? new ControlledEngine();
     this.engines.set(name, engine);
-    // A memory engine forgets when it is closed: this one is left open, as a disk would be.
+    // Ignore `close`, so the data survives a restart as it would on a disk.
     const disk: StorageEngine = Object.assign(Object.create(engine) as StorageEngine, {
       get: (key: Uint8Array) => engine.get(key),
       flush: () => engine.flush(),
@@ -114,7 +116,7 @@ log: { level: silent }\nnode: ${name}\n`;
       passedOnUnder: 1,
     };
     const result = await this.node(at).coordinator.write(operation);
-    if (result.kind !== 'written') throw new Error('every node is a home here');
+    if (result.kind !== 'written') throw new Error('unexpected forward: every node is a replica');
     return result;
   }
 
@@ -123,7 +125,7 @@ log: { level: silent }\nnode: ${name}\n`;
     return this.node(at).coordinator.read(operation);
   }
 
-  /** What the node has stored for the key, byte for byte; empty for nothing. */
+  /** Returns the node's stored record in hex, or an empty string if there is none. */
   stored(name: string, key: string): string {
     const { store, layout } = this.node(name);
     const { partitions } = layout;
@@ -135,14 +137,14 @@ log: { level: silent }\nnode: ${name}\n`;
     return '';
   }
 
-  /** All nodes hold the same bytes, and some. */
+  /** Returns true if all nodes store the same intact record. */
   converged(key: string): boolean {
     const all = new Set([...this.nodes.keys()].map((name) => this.stored(name, key)));
     return all.size === 1 && !all.has('') && !all.has('damaged');
   }
 
   async until(condition: () => boolean): Promise<void> {
-    // Ended by the time-out of the test, if it never comes true.
+    // The test's timeout bounds this loop.
     while (!condition()) await new Promise((resolve) => setImmediate(resolve));
   }
 
@@ -182,7 +184,7 @@ async function failureOf(running: Promise<unknown>): Promise<string> {
 let cluster: InProcessCluster;
 afterEach(() => cluster.stop());
 
-test('put and get at every level, through every node', async () => {
+test('puts and gets at every consistency level through every node', async () => {
   cluster = await InProcessCluster.start();
   const levels = [
     'one',
@@ -199,7 +201,7 @@ test('put and get at every level, through every node', async () => {
       const key = `${level}-${at}`;
       const { context, report } = await cluster.put(at, key, 'v', level);
       expect(report.synced).toBe(report.acked);
-      // With the context of its own write even the weakest read sees it, wherever it is made.
+      // With the write's context, even a read at ONE sees the write on any node.
       for (const reader of ['n1', 'n2', 'n3']) {
         expect(valuesOf(await cluster.get(reader, key, 'one', context))).toEqual(['v']);
         if (level !== 'one' && level !== 'local-one') {
@@ -213,7 +215,7 @@ test('put and get at every level, through every node', async () => {
   expect(await failureOf(cluster.get('n1', 'k', 'any'))).toBe('invalid');
 });
 
-test('writers that race leave siblings everywhere, and one put resolves them', async () => {
+test('concurrent writes create siblings on all replicas, and one put resolves them', async () => {
   cluster = await InProcessCluster.start();
   const causality = { kind: 'blind', mode: 'add-sibling' } as const;
   await Promise.all(
@@ -229,7 +231,7 @@ test('writers that race leave siblings everywhere, and one put resolves them', a
   await cluster.until(() => cluster.converged('k'));
 });
 
-test('with one node stopped quorums go on; when it is back, reads bring it up to date', async () => {
+test('quorums succeed while one node is down, and read repair syncs it after it returns', async () => {
   cluster = await InProcessCluster.start();
   await cluster.put('n1', 'k', 'before', 'all');
   await cluster.stopNode('n3');
@@ -241,7 +243,7 @@ test('with one node stopped quorums go on; when it is back, reads bring it up to
 
   await cluster.restart('n3');
   expect(cluster.converged('k')).toBe(false);
-  // Coordinated by the one that missed the writes, which counts itself among the two.
+  // The node that missed the writes coordinates the reads, and is one of the two replicas in the quorum.
   expect(valuesOf(await cluster.get('n3', 'k', 'quorum'))).toEqual(['after']);
   expect(valuesOf(await cluster.get('n3', 'new', 'quorum'))).toEqual(['v']);
   await cluster.until(() => cluster.converged('k') && cluster.converged('new'));
@@ -249,7 +251,7 @@ test('with one node stopped quorums go on; when it is back, reads bring it up to
   expect([report.agreed, report.repairStarted]).toEqual([3, false]);
 });
 
-test('a retry through another node counts once', async () => {
+test('applies a retry through another node once', async () => {
   cluster = await InProcessCluster.start();
   const more = {
     causality: { kind: 'blind', mode: 'add-sibling' } as const,
@@ -261,7 +263,7 @@ test('a retry through another node counts once', async () => {
   expect(valuesOf(await cluster.get('n3', 'k', 'all'))).toEqual(['v']);
 });
 
-test('a record that rots is not served, and comes back from its peers', async () => {
+test('does not serve a corrupt record, and restores it from the peers', async () => {
   cluster = await InProcessCluster.start();
   await cluster.put('n1', 'k', 'v', 'all');
   await cluster.until(() => cluster.converged('k'));
@@ -270,7 +272,7 @@ test('a record that rots is not served, and comes back from its peers', async ()
   expect(await cluster.engines.get('n1')?.replace(recordsRange, rot)).toBe(1);
   expect(valuesOf(await cluster.get('n1', 'k', 'quorum'))).toEqual(['v']);
   await cluster.until(() => cluster.stored('n1', 'k') !== 'damaged');
-  // What forgot has opened a new epoch, of which its peers hear at the next read of them all.
+  // The repaired replica has opened a new epoch, which its peers learn about on the next read at ALL.
   expect(cluster.stored('n1', 'k').length).toBeGreaterThan(good.length);
   await cluster.get('n2', 'k', 'all');
   await cluster.until(() => cluster.converged('k'));
@@ -280,7 +282,7 @@ test('a record that rots is not served, and comes back from its peers', async ()
   expect(valuesOf(await cluster.get('n2', 'k', 'quorum'))).toEqual(['w']);
 });
 
-test('with two copies of a key gone, a rotten third is not written over', async () => {
+test('does not overwrite a corrupt record while another replica is down', async () => {
   cluster = await InProcessCluster.start();
   await cluster.put('n1', 'k', 'v', 'all');
   await cluster.until(() => cluster.converged('k'));
@@ -296,10 +298,10 @@ test('with two copies of a key gone, a rotten third is not written over', async 
   expect(valuesOf(await cluster.get('n3', 'k', 'quorum'))).toEqual(['w']);
 });
 
-test('a store that was put back below its file system is stopped by its peers, and returns as a new replica', async () => {
+test('peers stop a store that was rolled back to a disk snapshot, and it returns with a new replica ID', async () => {
   cluster = await InProcessCluster.start();
   const first = await cluster.put('n1', 'k', 'one', 'all');
-  // Of a store that has never kept a mark nobody could tell.
+  // Peers can detect a rollback only if the store has saved a watermark.
   await cluster.node('n1').store.identity.saveHighWater(1_000_000);
   const snapshot = await (cluster.engines.get('n1') as ControlledEngine).copy();
   const { store, env } = cluster.node('n1');

@@ -1,4 +1,4 @@
-/** Watches on four whole nodes with three copies of each key, so that every node follows others, too. */
+/** Watches on four nodes with three replicas per key, so every node has to follow peers for some keys. */
 
 import { crc32 } from 'node:zlib';
 import { createClient } from 'nice-grpc';
@@ -40,7 +40,7 @@ function nodeAt(index: number): LocalNode {
   return cluster.nodes[index] as LocalNode;
 }
 
-/** One watch, and what it has told. */
+/** A running watch and the messages that it has received. */
 class Watching {
   readonly messages: WatchResponse[] = [];
   ended: unknown;
@@ -61,7 +61,7 @@ class Watching {
     return this.messages.at(-1)?.resumeToken ?? new Uint8Array();
   }
 
-  /** The last state that was told of each key, as text. */
+  /** The last reported state of each key, as text. */
   get values(): Readonly<Record<string, string>> {
     const values: Record<string, string> = {};
     for (const { key, state } of this.messages.flatMap(({ changes }) => changes))
@@ -88,7 +88,7 @@ function textOf(state: WatchResponse['changes'][number]['state']): string {
     .join('|');
 }
 
-/** As the service binds its tokens. */
+/** Returns the scope to which the watch service binds its resume tokens. */
 function scopeOf(tokens: WatchTokens, bucket: string, prefix: string): Uint8Array {
   const { from, to } = recordRangeOf(bucket, { ...allKeys, prefix: bytes(prefix) });
   return tokens.scopeOf(Buffer.concat([Buffer.from([from.length, 0]), from, to]));
@@ -99,7 +99,7 @@ async function put(node: LocalNode, bucket: string, key: string, value: string):
 }
 
 test.each(['shop', 'last', 'exact'])(
-  'bucket %s: changes through any node reach a watch through any other',
+  'bucket %s: a watch on one node reports changes made through any node',
   async (bucket) => {
     await put(nodeAt(0), bucket, 'before', '1');
     const watching = new Watching(nodeAt(3), { target: everything(bucket) });
@@ -124,7 +124,7 @@ test.each(['shop', 'last', 'exact'])(
   },
 );
 
-test('a watch of one key hears of nothing else, and goes on through another node where it was broken off', async () => {
+test('a single-key watch reports only that key, and resumes through another node', async () => {
   const target = { $case: 'key', value: { bucket: '', key: bytes('followed') } } as const;
   const first = new Watching(nodeAt(0), { target });
   await first.has(({ synced }) => synced);
@@ -140,7 +140,7 @@ test('a watch of one key hears of nothing else, and goes on through another node
   await second.stop();
 });
 
-test('requests that make no sense are refused with the field', async () => {
+test('rejects invalid requests and names the field', async () => {
   const client = createClient(WatchServiceDefinition, nodeAt(0).clients.channel);
   const rejected = async (request: Partial<WatchRequest>): Promise<string> =>
     (
@@ -154,7 +154,7 @@ test('requests that make no sense are refused with the field', async () => {
   expect(await rejected({ target: everything('shop'), resumeToken: bytes('x') })).toContain('resume_token');
 });
 
-test('a watch that cannot go on tells a gap, and then all that exists', async () => {
+test('a watch that cannot resume reports a gap and then all current values', async () => {
   const range = {
     $case: 'range',
     value: { bucket: 'last', prefix: bytes('key 1'), start: bytes(''), end: bytes('') },
@@ -177,7 +177,7 @@ test('a watch that cannot go on tells a gap, and then all that exists', async ()
   await after.stop();
 });
 
-test('a watch goes on at another replica without a gap when the one that it followed has started again', async () => {
+test('a watch resumes on another replica without a gap after the followed replica restarts', async () => {
   const tokens = new StreamTokens(watchTokenForm, bytes('local'), digest64, crc32);
   const scope = scopeOf(tokens, 'shop', '');
   const before = new Watching(nodeAt(0), { target: everything('shop') });
@@ -188,7 +188,7 @@ test('a watch goes on at another replica without a gap when the one that it foll
   });
   await before.stop();
   await put(nodeAt(1), 'shop', 'while away', 'x');
-  // Its log has another name since.
+  // Simulate the restart, which gives the replica's change log a new ID.
   const point = tokens.decode(before.token, scope, '');
   const places = point.places.map((place, at) => (at === 0 ? { ...place, log: place.log - 1 } : place));
   const resumeToken = tokens.encode({ ...point, places }, scope);
@@ -198,16 +198,16 @@ test('a watch goes on at another replica without a gap when the one that it foll
   await after.stop();
 });
 
-// Last, because the cluster has a node less afterwards.
-test('a node that stops ends its watches, and one that followed it goes on at another home', async () => {
+// This test must run last, because it stops a node.
+test('a stopping node ends its watches, and a watch that followed it fails over to another replica', async () => {
   const following = new Watching(nodeAt(0), { target: everything('shop'), includeCurrent: true });
   await following.has(({ synced }) => synced);
-  // The token names this node, and one more for the keys that it has no copy of.
+  // The token names this node, and one peer for the keys that this node doesn't replicate.
   const replicas = following.messages.at(-1)?.resumeToken ?? bytes('');
   const followed = cluster.nodes.slice(1).find(({ id }) => Buffer.from(replicas).includes(id)) as LocalNode;
   const through = new Watching(followed, { target: everything('shop') });
   await through.has(({ synced }) => synced);
-  // Comparisons have to tell where it could go on.
+  // Wait until anti-entropy has supplied resume positions on the other replicas.
   await until(async () => {
     const tokens = new StreamTokens(watchTokenForm, bytes('local'), digest64, crc32);
     const scope = scopeOf(tokens, 'shop', '');

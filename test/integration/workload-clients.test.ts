@@ -1,4 +1,4 @@
-/** The clients of the simulator against real processes: over sockets, while a node dies and comes back. */
+/** Runs the simulator's workload clients against real processes while a node crashes and restarts. */
 
 import { expect, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
@@ -15,7 +15,7 @@ import { workloadBuckets } from '../workload/workload-buckets.ts';
 const profiles: readonly ClientProfile[] = ['mixed', 'session', 'retrier', 'streamer', 'batcher'];
 const keys = ['default', 'lww', 'short-lived'].map((bucket) => ({ bucket, key: 'k' }));
 
-test('clients go on while a node dies and comes back, and can tell how everything ended', {
+test('clients keep working while a node crashes and restarts, and record the outcome of every operation', {
   tags: 'slow',
 }, async () => {
   const flags = ['--set', `buckets=${JSON.stringify(workloadBuckets)}`];
@@ -41,7 +41,7 @@ test('clients go on while a node dies and comes back, and can tell how everythin
     const attempts = recorder.keys().flatMap((key) => key.attempts);
     return attempts.filter(({ kind }) => kind === 'write').map(({ outcome }) => outcome);
   };
-  // Again if it had no write under way, of which nobody could say what became of it.
+  // Repeat until a kill interrupts a write and leaves its outcome unknown.
   do {
     await victim.kill('SIGKILL');
     await everyoneHasDone(15);
@@ -49,7 +49,7 @@ test('clients go on while a node dies and comes back, and can tell how everythin
     await cluster.ready();
     await everyoneHasDone(15);
   } while (!outcomes().some((outcome) => outcome.kind === 'unknown' && outcome.reason === undefined));
-  // What only the server can say arrives, too: some writes come with the context of another key.
+  // The server's error details must arrive too. Some writes deliberately use the context of another key.
   const contextInvalid = ErrorReason.ERROR_REASON_CONTEXT_INVALID;
   await until(async () =>
     outcomes().some((outcome) => outcome.kind === 'not-applied' && outcome.reason === contextInvalid),
@@ -63,7 +63,7 @@ test('clients go on while a node dies and comes back, and can tell how everythin
   const attempts = recorder.keys().flatMap((key) => key.attempts);
   const done = attempts.filter(({ outcome }) => outcome.kind === 'done');
   expect(done.length / attempts.length).toBeGreaterThan(0.5);
-  // Through the node that died: before, and after it was back.
+  // Operations succeeded through the killed node, both before and after its restart.
   expect(done.some(({ node, id }) => node === victim.id && id < attempts.length / 2)).toBe(true);
   expect(done.some(({ node, id }) => node === victim.id && id > attempts.length - 30)).toBe(true);
 });

@@ -1,4 +1,4 @@
-/** What a run must be like whatever its seed: the same every time, quiet in calm weather, and full of life otherwise. */
+/** Properties of every simulation run: it is deterministic, operations succeed without faults, and faults have visible effects. */
 
 import { expect, test } from 'vitest';
 import type { Attempt, WriteAttempt } from '../checkers/history.ts';
@@ -7,10 +7,10 @@ import type { SeedPlan } from './plan/seed-plan.ts';
 import type { SeedResult } from './seed-result.ts';
 import { runSeed } from './simulation.ts';
 
-/** gRPC: INVALID_ARGUMENT, FAILED_PRECONDITION: clients of the workload ask for what has to be refused, too. */
+/** INVALID_ARGUMENT and FAILED_PRECONDITION. The workload deliberately sends some requests that must be rejected. */
 const rejections = new Set([3, 9]);
 
-/** The `retrier` clients give some puts up after 1 to 8 ms, and send them again. No other deadline is so short. */
+/** The `retrier` clients abandon some puts after 1 to 8 ms and retry them. No other deadline is that short. */
 function isGivenUpOnPurpose({ outcome, invokedMs, returnedMs }: Attempt): boolean {
   return outcome.kind !== 'done' && outcome.code === 4 && returnedMs - invokedMs <= 8;
 }
@@ -27,7 +27,7 @@ function calm(plan: SeedPlan): SeedPlan {
 }
 
 test.each([3, 159])(
-  'without faults every operation of seed %i is done, or refused for what it asks',
+  'without faults, every valid operation of seed %i succeeds',
   async (seed) => {
     const { history, violations, crash, counts } = await runSeed(calm(planOf(seed, 'mixed')));
     expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
@@ -44,7 +44,7 @@ test.each([3, 159])(
   },
 );
 
-test('a volume put back to a snapshot is found out by the peers, and serves as another replica', async () => {
+test('peers detect a volume that was rolled back to a snapshot, and the node returns with a new replica ID', async () => {
   const plan = calm(planOf(3, 'mixed'));
   const logged: string[] = [];
   const result = await runSeed(
@@ -61,14 +61,14 @@ test('a volume put back to a snapshot is found out by the peers, and serves as a
     crash: undefined,
   });
   expect(logged.some((text) => text.includes('has been put back to an earlier state'))).toBe(true);
-  // Started from the snapshot, refused, and started again with a new replica id.
+  // The node starts from the snapshot, is rejected, and restarts with a new replica ID.
   expect(result.counts.restarts).toBe(2);
 });
 
 const faultySeeds = [100, 101, 102] as const;
 let faultyRuns: Promise<readonly SeedResult[]> | undefined;
 
-/** Runs the seeds with their faults, once for all tests. */
+/** Runs the seeds with their faults once, and shares the results between tests. */
 function runFaultySeeds(): Promise<readonly SeedResult[]> {
   faultyRuns ??= (async () => {
     const results: SeedResult[] = [];
@@ -78,7 +78,7 @@ function runFaultySeeds(): Promise<readonly SeedResult[]> {
   return faultyRuns;
 }
 
-test('a seed gives the same run alone and after another, and its trace changes nothing', async () => {
+test('a seed produces the same run regardless of earlier runs and of tracing', async () => {
   const first = (await runFaultySeeds())[0] as SeedResult;
   let entries = 0;
   const again = await runSeed(planOf(faultySeeds[0], 'mixed'), {
@@ -94,7 +94,7 @@ test('a seed gives the same run alone and after another, and its trace changes n
   expect(again.violations).toEqual(first.violations);
 });
 
-test('faults bite: of some seeds, writes are acknowledged, refused and unknown, and nodes start again', async () => {
+test('faults cause restarts and a mix of acknowledged, rejected and unknown writes', async () => {
   const results = await runFaultySeeds();
   const sum = (pick: (result: SeedResult) => number): number =>
     results.reduce((total, result) => total + pick(result), 0);

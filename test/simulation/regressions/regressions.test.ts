@@ -1,13 +1,13 @@
-/** Every plan that once broke a promise, run again: the store keeps it now. */
+/** Replays every plan that has violated a guarantee in the past. */
 
 import { expect, test } from 'vitest';
 import { runSeed } from '../simulation.ts';
 import { readRegressions } from '../tool/regressions.ts';
 
-// Read here, so that a file that is none, or a name that is not its file's, fails even without a test of its own.
+// Read at load time, so that a malformed or misnamed file fails the suite even though it gets no test.
 const regressions = await readRegressions(import.meta.dirname);
 
-test('every regression says what was wrong, and where it was put right', () => {
+test('every regression has a unique name and identifies its fix', () => {
   expect(new Set(regressions.map(({ name }) => name)).size).toBe(regressions.length);
   expect(regressions.filter(({ fixedIn }) => fixedIn === '').map(({ name }) => name)).toEqual([]);
 });
