@@ -50,7 +50,7 @@ test('moves a cluster from open to enforced access, and rejects changes that wou
   const careless = await run('access mode enforce', app);
   expect(careless).toMatchObject({
     code: 1,
-    err: expect.stringContaining('could not change permissions any more'),
+    err: expect.stringContaining('would lock you out of changing permissions'),
   });
   expect((await run('access mode enforce', ops)).code).toBe(0);
 
@@ -79,7 +79,7 @@ test('moves a cluster from open to enforced access, and rejects changes that wou
   expect((await run('update visits --count 1', ops)).code).toBe(0);
 
   const [, id] = ops.split('_');
-  expect((await run(`token revoke ${id}`, ops)).err).toContain('could not change permissions any more');
+  expect((await run(`token revoke ${id}`, ops)).err).toContain('would lock you out of changing permissions');
   const next = (await run('token create ops --ttl 1h', ops)).out.trim();
   expect((await run(`token revoke ${id}`, next)).code).toBe(0);
   expect((await run('access', ops, 2)).err).toContain('it was revoked');

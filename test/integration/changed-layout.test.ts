@@ -84,13 +84,13 @@ test('an empty node adopts a new layout only once the members of the old layout 
     servers.push(conversation);
     return conversation;
   };
-  const serves = (line: string): boolean => line.includes('serves clients');
+  const serves = (line: string): boolean => line.includes('is serving clients');
   const first = ids.map((id) => server(id, 1));
   await Promise.all(first.map((node) => node.until(serves, 0)));
   await Promise.all(first.map((node) => node.end('SIGTERM')));
 
   const waiting = server('n1', 5);
-  await waiting.until((line) => line.includes('this node serves nobody until n2, n3 are up'), 0);
+  await waiting.until((line) => line.includes('this node will not serve requests until n2, n3 are up'), 0);
   // A waiting node must still stop promptly.
   await waiting.end('SIGTERM');
   expect(waiting.process.exitCode).toBe(0);

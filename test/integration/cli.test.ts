@@ -253,7 +253,7 @@ describe('against a three-node cluster', () => {
   test('kills and restarts a node from the prompt; ALL fails while it is down, but QUORUM succeeds', async () => {
     const before = dev.output.length;
     dev.type('kill n3');
-    await dev.until(/n3 has ended: signal SIGKILL; to start it again type: start n3/, before);
+    await dev.until(/n3 has ended: signal SIGKILL; to restart it, type: start n3/, before);
     await expect.poll(async () => (await kindred('put', 'k', 'v', '--level', 'all')).code).toBe(1);
     const rejected = await kindred('put', 'k', 'v', '--level', 'all');
     expect(rejected.err).toContain('NOT APPLIED');
@@ -263,7 +263,7 @@ describe('against a three-node cluster', () => {
     await dev.until(/n3 is ready/, before);
     await expect.poll(async () => (await kindred('put', 'k', 'v', '--level', 'all')).code).toBe(0);
     dev.type('kill n9');
-    await dev.until(/no node n9: there are n1, n2, n3/, before);
+    await dev.until(/no node n9: the nodes are n1, n2, n3/, before);
     dev.type('add cart milk');
     await dev.until(/takes no arguments/, before);
     dev.type('nonsense');
@@ -368,7 +368,7 @@ describe('process lifecycle', { tags: 'slow' }, () => {
     dev.type('status');
     await dev.until(/n2 +ready +\d+\n/);
     process.kill(Number(/n2 +ready +(\d+)\n/.exec(dev.output)?.[1]), 'SIGKILL');
-    await dev.until(/n2 has ended: signal SIGKILL; to start it again type: start n2/);
+    await dev.until(/n2 has ended: signal SIGKILL; to restart it, type: start n2/);
     const before = dev.output.length;
     dev.type('status');
     await dev.until(/n2 +stopped +-\n/, before);
@@ -400,7 +400,7 @@ describe('process lifecycle', { tags: 'slow' }, () => {
     const dev = start(['dev', '--nodes', '1', '--port-base', String(base), '--data', data]);
     expect(await dev.ended).toBe(3);
     expect(dev.output).toContain('n1 has ended: exit code 3');
-    expect(dev.output).toContain('give the node another data directory');
+    expect(dev.output).toContain('Use another data directory');
     expect(dev.output).not.toMatch(/smartctl| at async /);
   });
 

@@ -35,7 +35,7 @@ test('the first update enables the CRDT storage format, and concurrent increment
   });
   const inspected = await nodes[0]?.clients.diagnostic.inspectKey({ key });
   expect(inspected?.explanation).toContain('All 3 replicas agree');
-  expect(inspected?.explanation).toContain('merges by itself');
+  expect(inspected?.explanation).toContain('holds a CRDT value');
 });
 
 test('applies a retry through another node once, and a removal covers the state of a quorum', async () => {

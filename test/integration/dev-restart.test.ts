@@ -49,7 +49,7 @@ test('the prompt runs client commands in order, and the folder remembers --secur
 
   const second = await start();
   expect(second.lines).toContain('Kindred is ready: 1 node, with TLS.');
-  expect(second.lines.filter((line) => line.includes('of the configuration'))).toEqual([]);
+  expect(second.lines.filter((line) => line.includes('in the configuration'))).toEqual([]);
   await type(second, `get "ann's cart" -b carts`, /^\{"milk":1\}$/);
 });
 
@@ -66,7 +66,7 @@ test('dev starts again after an interrupted add, and after its founder was remov
   expect(second.lines).toContain('Kindred is ready: 2 nodes.');
   await expect
     .poll(() => type(second, 'cluster status', /^cluster dev|^error/), { timeout: 60_000, interval: 500 })
-    .toMatch(/is done|no change is under way/);
+    .toMatch(/is done|no change is in progress/);
   const plan = await type(second, 'cluster plan --remove n1', /^plan |^error/);
   await type(second, `cluster apply ${/^plan (\w+)/.exec(plan)?.[1]}`, /^n1 has ended: exit code 0/);
   await second.end('SIGTERM');

@@ -113,7 +113,7 @@ test('exports work with gzip, jq and split', async () => {
     bucket: 'default',
     records: 111,
   });
-  expect((await run(from, ['export', '--output', file])).err).toContain('exists already');
+  expect((await run(from, ['export', '--output', file])).err).toContain('already exists');
   const tools = `gunzip < ${file} | jq -c . | split -l 50 - ${directory}/part- && cat ${directory}/part-*`;
   const text = execFileSync('bash', ['-c', tools], { encoding: 'utf8' });
   expect((await run(to, ['import'], text)).code).toBe(0);
@@ -128,11 +128,11 @@ test('rejects a truncated file before sending anything, and reports a truncated 
   const file = join(directory, 'cut.jsonl');
   writeFileSync(file, cut);
   const rejected = await run(to, ['import', file, '--bucket', 'nobody']);
-  expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('has no last line')]);
+  expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('has no end marker')]);
   const taken = await run(to, ['import', file, '--incomplete', '--skip', '9']);
   expect([taken.code, taken.err]).toEqual([0, expect.stringContaining('imported 50 records')]);
   const piped = await run(to, ['import'], cut);
-  expect([piped.code, piped.err]).toEqual([1, expect.stringContaining('the export is not whole')]);
+  expect([piped.code, piped.err]).toEqual([1, expect.stringContaining('the export is incomplete')]);
   expect(piped.err).toContain('imported 59 records');
   const unknown = await run(to, ['import', '--bucket', 'nobody'], out);
   expect([unknown.code, unknown.err]).toEqual([1, expect.stringContaining('kindred bucket create')]);
@@ -230,7 +230,7 @@ test('reports a corrupt backup before restoring anything', async () => {
   const [file = ''] = readdirSync(folder).filter((name) => name.startsWith('default'));
   const bytes = readFileSync(join(folder, file));
   for (const [corruption, problem] of [
-    [() => truncateSync(join(folder, file), bytes.length - 9), 'bytes, and should have'],
+    [() => truncateSync(join(folder, file), bytes.length - 9), 'bytes, but should have'],
     [() => writeFileSync(join(folder, file), bytes.with(bytes.length >> 1, 0)), file],
     [() => rmSync(join(folder, file)), 'is missing'],
   ] as const) {

@@ -39,7 +39,7 @@ for (const engine of ['lsm', 'btree'] as const) {
       others,
       writers,
       /"code":"io-error"|Input\/output error|EIO/,
-      'Look at the disk',
+      'Check the disk',
     );
     victim.start();
     await expectNothingLost(cluster, writers);
@@ -57,13 +57,13 @@ for (const engine of ['lsm', 'btree'] as const) {
     await acknowledgedMore(writers, 50);
     fill(join(disk.path, 'filler'));
     // Writes to already allocated pages may still succeed, and they are durable.
-    await until(async () => victim.log.includes('the disk failed, nothing is acknowledged any more'));
-    await expectFailStop(victim, others, writers, /no space left|disk-full/i, 'Make room on the disk');
+    await until(async () => victim.log.includes('the disk failed, so the node no longer acknowledges writes'));
+    await expectFailStop(victim, others, writers, /no space left|disk-full/i, 'Free up disk space');
 
     // While the disk is full, the node fails to start and logs the same advice.
     victim.start();
     expect(await victim.exited).toBe(SERVER_EXIT.storage);
-    expect(victim.log).toContain('Make room on the disk');
+    expect(victim.log).toContain('Free up disk space');
 
     rmSync(join(disk.path, 'filler'));
     victim.start();
@@ -85,7 +85,7 @@ test('rejects a data directory that is not writable', async (context) => {
     node.start();
     expect(await node.exited).toBe(SERVER_EXIT.storage);
     expect(node.log).toMatch(
-      /read-only file system.*Let this user write there|permission denied.*Let this user write there/i,
+      /read-only file system.*Give this user write access|permission denied.*Give this user write access/i,
     );
     expect(node.log).toContain(parent);
   } finally {
@@ -97,14 +97,14 @@ test('a restored node stops on SIGTERM while it waits for peers that are down', 
   await using cluster = await RealCluster.plan();
   const [node] = cluster.nodes as readonly [RealNode];
   node.start();
-  await until(async () => node.log.includes('serves clients'));
+  await until(async () => node.log.includes('is serving clients'));
   expect(await node.kill('SIGTERM')).toBe(0);
   // Simulate a restore from a backup.
   cpSync(node.data, `${node.data}-copy`, { recursive: true });
   rmSync(node.data, { recursive: true });
   renameSync(`${node.data}-copy`, node.data);
   node.start();
-  await until(async () => node.log.includes('this node serves nobody until'));
+  await until(async () => node.log.includes('this node will not serve requests until'));
   expect(await node.kill('SIGTERM')).toBe(0);
 });
 
@@ -127,10 +127,10 @@ test('rejects and explains a locked data directory, ports in use, another cluste
   const [stranger] = strangers.nodes as readonly [RealNode];
   stranger.start();
   expect(await stranger.exited).toBe(SERVER_EXIT.storage);
-  expect(stranger.log).toMatch(/belongs to node n3, and this node is configured for node n1/);
+  expect(stranger.log).toMatch(/belongs to node n3, but this node is configured for node n1/);
   stranger.start(['--cluster-id', 'other']);
   expect(await stranger.exited).toBe(SERVER_EXIT.storage);
-  expect(stranger.log).toMatch(/belongs to cluster test, and this node is configured for cluster other/);
+  expect(stranger.log).toMatch(/belongs to cluster test, but this node is configured for cluster other/);
 
   for (const port of [third.ports.client, third.ports.peer, third.ports.http]) {
     // The peers keep dialing this port, so close their connections.
@@ -150,7 +150,7 @@ test('rejects and explains a locked data directory, ports in use, another cluste
   const differences: readonly (readonly [flags: readonly string[], says: RegExp])[] = [
     [
       ['--cluster-id', 'other', '--data', elsewhere],
-      /cluster ids differ: .*"other\\?".*"test\\?"|cluster ids differ: .*"test\\?".*"other\\?"/,
+      /cluster IDs differ: .*"other\\?".*"test\\?"|cluster IDs differ: .*"test\\?".*"other\\?"/,
     ],
     [['--replication', '2', '--data', `${elsewhere}-2`], /configurations differ: .*replication/],
   ];

@@ -66,7 +66,7 @@ test('peers detect and explain a killed node and a paused node, lose no writes, 
   await third.kill('SIGKILL');
   await until(async () => watches.every(({ last }) => last?.state === failed));
   for (const { last } of watches) {
-    expect(last?.reason).toMatch(/^both channels are broken \(.*\), and (n1|n2) does not reach it either$/);
+    expect(last?.reason).toMatch(/^both channels are broken \(.*\), and (n1|n2) cannot reach it either$/);
   }
   expect(first.log).toMatch(/n3 is failed: both channels are broken/);
   third.start();

@@ -117,7 +117,7 @@ test('rejects an edited record that would make replicas diverge permanently', as
     [0, 3, 'records[0].versions'],
     [2, 3, 'records[2].clock'],
   ]);
-  expect(failures[0]?.status?.message).toContain('Put the new value instead');
+  expect(failures[0]?.status?.message).toContain('use Put to change the value');
   expect(await textsOf(from, 'edited')).toEqual(['one']);
 });
 
@@ -144,7 +144,7 @@ test('merges an imported CRDT exactly once', async () => {
     versions: [{ ...only, version: { ...only?.version, body } }],
   } as ExportedRecord;
   const { failures } = await imported(to, edited);
-  expect(failures[0]?.status?.message).toContain('use Update instead');
+  expect(failures[0]?.status?.message).toContain('use Update to change a CRDT value');
 });
 
 test('converts records for a bucket with a different conflict policy where possible', async () => {

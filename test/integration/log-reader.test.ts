@@ -112,7 +112,7 @@ test.each([
   const child = reader.start([...args, ...warnOfTwo]);
   const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
   await expect.poll(() => isReady(base + 200), retryBudget).toBe(true);
-  await expect.poll(() => reader.read(), retryBudget).toContain('serves clients');
+  await expect.poll(() => reader.read(), retryBudget).toContain('is serving clients');
 
   reader.leave();
   await putSiblings(base);

@@ -59,13 +59,13 @@ test('a second process with the same node id is rejected and reported until the 
   const { cluster, places } = await changedCluster();
   const n3 = await newPlace();
   await expect(cluster.start('n3', { n3 }, { seed: places.n1, directory: 'second' })).rejects.toThrow(
-    `n3 is a member already, at 127.0.0.1:${places.n3.peer_port}`,
+    `n3 is already a member at 127.0.0.1:${places.n3.peer_port}`,
   );
   const second = await cluster.start('n3', { ...places, n3 }, { directory: 'second' });
   const alarms = () => cluster.get('n1').node.snapshot.alarms.join();
   await expect
     .poll(alarms, retryBudget)
-    .toContain(`two processes run with the node id n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
+    .toContain(`two processes are running with node ID n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
   await cluster.connected(...all);
   expect(second.node.unreadyReason).toBeDefined();
 

@@ -92,7 +92,7 @@ test('grouped keys are rejected until the last member limited to format 7 is upg
   const earlier = await start(3, 3, 7);
   await expect.poll(() => first.peers.isUp(nodeId('n2')) && first.peers.isUp(nodeId('n3'))).toBe(true);
   const open = (): Promise<void> => first.groups.open(performance.now() + 300);
-  const rejection = { failure: { problem: expect.stringContaining('n3 has an earlier release') } };
+  const rejection = { failure: { problem: expect.stringContaining('n3 runs an older release') } };
   await expect(open()).rejects.toMatchObject(rejection);
   expect(first.store.identity.format).toBeLessThan(8);
   nodes.pop();

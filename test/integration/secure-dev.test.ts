@@ -21,8 +21,8 @@ test('the printed commands work against a secure cluster, and a new node joins i
   const more = ['--data', join(folder, 'data'), '--port-base', String(portBase), ...quickFlags];
   const dev = new Conversation(process.execPath, [program, ...args, ...more], { NO_COLOR: '1' });
   onTestFinished(() => dev.end('SIGTERM'));
-  await dev.until((line) => line.startsWith('Try, in another terminal'), 0);
-  const from = dev.lines.findIndex((line) => line.startsWith('Try, in another terminal'));
+  await dev.until((line) => line.startsWith('Try these in another terminal'), 0);
+  const from = dev.lines.findIndex((line) => line.startsWith('Try these in another terminal'));
   const printed = await dev.until((line) => line.startsWith('Here:'), from + 1);
   const lines = printed.map((line) => line.trim()).filter((line) => line !== '');
   const shell = async (...commands: readonly string[]): Promise<string> => {

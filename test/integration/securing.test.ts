@@ -132,7 +132,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
 
   /** Runs `change`, and waits until every node has reloaded its certificates. */
   const reloaded = async (change: () => Promise<void> | void): Promise<void> => {
-    const taken = (node: RealNode): number => node.log.split('new certificates are in use').length;
+    const taken = (node: RealNode): number => node.log.split('loaded new certificates').length;
     const before = cluster.nodes.map(taken);
     await change();
     await until(async () => cluster.nodes.every((node, index) => taken(node) > (before[index] as number)));

@@ -317,7 +317,7 @@ test('peers stop a store that was rolled back to a disk snapshot, and it returns
   await cluster.until(() => cluster.node('n1').store.failure !== undefined);
   expect(cluster.node('n1').store.failure).toMatchObject({
     code: 'set-back',
-    message: expect.stringContaining('the data store of n1 has been put back to an earlier state'),
+    message: expect.stringContaining('the data store of n1 was rolled back'),
   });
   expect(await failureOf(cluster.put('n1', 'k', 'never', 'one'))).toBe('storage-failed');
   await cluster.stopNode('n1');

@@ -60,7 +60,7 @@ test('peers detect a volume that was rolled back to a snapshot, and the node ret
     violations: [],
     crash: undefined,
   });
-  expect(logged.some((text) => text.includes('has been put back to an earlier state'))).toBe(true);
+  expect(logged.some((text) => text.includes('was rolled back'))).toBe(true);
   // The node starts from the snapshot, is rejected, and restarts with a new replica ID.
   expect(result.counts.restarts).toBe(2);
 });

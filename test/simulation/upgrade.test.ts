@@ -56,7 +56,7 @@ test('adopts a new storage format once every node supports it, and then rejects 
     },
   );
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-  const taken = told.filter(({ text }) => text.includes(`takes storage format ${nextFormat}`));
+  const taken = told.filter(({ text }) => text.includes(`upgrading the store to storage format ${nextFormat}`));
   expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
   for (const { atMs } of taken) expect(atMs).toBeGreaterThan(lastMs);
   const rejected = told.filter(
@@ -91,7 +91,7 @@ test('a node that was down can return on its old release after its peers have up
   );
   expect(
     told.filter(
-      (text) => text.includes(`takes storage format ${nextFormat}`) || text.includes('do not talk'),
+      (text) => text.includes(`upgrading the store to storage format ${nextFormat}`) || /handshake with \S+ was rejected/.test(text),
     ),
   ).toEqual([]);
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
@@ -132,10 +132,11 @@ test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
       },
     );
     expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-    const taken = told.filter(({ text }) => text.includes('takes storage format'));
+    // Earlier releases log the second wording.
+    const taken = told.filter(({ text }) => /(upgrading the store to|takes) storage format/.test(text));
     expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
     for (const { atMs, text } of taken) {
-      expect(text).toContain(`takes storage format ${closedEpochsFormat}`);
+      expect(text).toContain(`upgrading the store to storage format ${closedEpochsFormat}`);
       expect(atMs).toBeGreaterThan(2_500 * nodes.length);
     }
     expect(counts.keysClosed).toBeGreaterThan(0);
