@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Starts the `kindred` command: compiled code in an installed package, the sources in a checkout. This file is plain JavaScript that
-// old versions of Node can read, so that they can say what is missing.
+// Runs the compiled code in an installed package, or the sources in a checkout. This file is plain JavaScript so that old versions
+// of Node can load it and print a useful error.
 
 const { existsSync } = await import('node:fs');
 const sources = new URL('../src/main.ts', import.meta.url);
@@ -13,15 +13,15 @@ const needed = [22, 18];
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
   const advice = isCheckout
-    ? '`npm ci` installs one in this folder. Wait until it has ended, and use `npx kindred`'
-    : 'install a newer one from https://nodejs.org';
+    ? '`npm ci` installs a newer version in this directory. When it finishes, use `npx kindred`'
+    : 'install a newer version from https://nodejs.org';
   process.stderr.write(
-    `kindred needs Node ${needed.join('.')} or later, and this is Node ${process.versions.node}: ${advice}\n`,
+    `kindred needs Node ${needed.join('.')} or later, but this is Node ${process.versions.node}: ${advice}\n`,
   );
   process.exit(1);
 }
-// When a process has less to do, V8 compacts its whole heap in one piece. Nodes that were filled together did so at the same moment,
-// and no node answered for up to a second. V8 only heeds this flag if it is set before anything else is loaded. The time is 24 days.
+// When a process becomes idle, V8 compacts its whole heap in one pause of up to a second, and nodes that were loaded together pause
+// together. This flag delays that by 24 days. It only works if it is set before anything else is loaded.
 if (major === 24)
   (await import('node:v8')).setFlagsFromString('--gc-memory-reducer-start-delay-ms=2147483647');
 await import(isCheckout ? sources.href : new URL('../dist/main.js', import.meta.url).href);

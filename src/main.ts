@@ -1,7 +1,5 @@
 #!/usr/bin/env node
 
-/** `kindred`: hands the command line to `src/cli` and ends with its exit code. */
-
 import { commandLineBytes } from './cli/output/argument-text.ts';
 import { processTerminal } from './cli/output/terminal.ts';
 import { watchOutput } from './cli/process-end.ts';

@@ -11,12 +11,11 @@ const aliases: ReadonlyMap<string, string> = new Map([
   ['bucket ls', 'buckets'],
 ]);
 
-/** The line about aliases in `--help`. */
 export const ALIAS_HELP: string = `\nAliases:\n${[...Map.groupBy(aliases, ([, command]) => command)]
   .map(([command, pairs]) => `  ${command}: ${pairs.map(([alias]) => alias).join(', ')}`)
   .join('\n')}`;
 
-/** The arguments with a leading alias replaced by its command. */
+/** Replaces a leading alias with its command. */
 export function expandAlias(args: readonly string[]): readonly string[] {
   for (const length of [1, 2]) {
     const command = aliases.get(args.slice(0, length).join(' '));

@@ -1,4 +1,4 @@
-/** A folder with the authority of a cluster and the certificates that it has signed: `ca.crt`, `ca.key`, `n1.crt`, `n1.key`. */
+/** A directory with a cluster's CA and the certificates that it has signed: `ca.crt`, `ca.key`, `n1.crt`, `n1.key`. */
 
 import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
@@ -8,7 +8,6 @@ import type { Bearer } from '../core/tls/bearer.ts';
 import type { KeyPair, Validity } from '../tls/issue-certificate.ts';
 import { UsageError } from './output/terminal.ts';
 
-/** Where the certificate and the key of `name` are. */
 export interface PairPaths {
   readonly certificate: string;
   readonly key: string;
@@ -16,22 +15,22 @@ export interface PairPaths {
 
 export interface IssueOptions {
   readonly days: number;
-  /** Replaces what is there. */
+  /** True to overwrite existing files. */
   readonly force: boolean;
 }
 
 export const authorityName = 'ca';
-/** Everybody on the node's own machine reaches it under these. */
+/** Every node certificate covers these hosts, so that local clients can connect. */
 const localHosts = ['localhost', '127.0.0.1', '::1'];
 const dayMs = 24 * 60 * 60 * 1000;
-/** Certificates are valid from this much earlier on, for machines whose clocks are behind. */
+/** Certificates are backdated by this much, for machines whose clocks are behind. */
 const behindMs = 60 * 60 * 1000;
 
 export function pairPaths(folder: string, name: string): PairPaths {
   return { certificate: join(folder, `${name}.crt`), key: join(folder, `${name}.key`) };
 }
 
-/** Makes the authority of a cluster in `folder`. Returns when it ends. */
+/** Creates a cluster's CA in `folder`, and returns its expiration time. */
 export async function initAuthority(
   folder: string,
   cluster: string,
@@ -40,7 +39,7 @@ export async function initAuthority(
   const paths = pairPaths(folder, authorityName);
   if (!force && isTaken(paths)) {
     throw new UsageError(
-      `${paths.certificate} exists, and was left as it is. --force replaces it, and nobody will accept the certificates that it has signed any more`,
+      `${paths.certificate} already exists. --force replaces it, which invalidates all certificates that it has signed`,
     );
   }
   const { createAuthority } = await import('../tls/issue-certificate.ts');
@@ -49,7 +48,6 @@ export async function initAuthority(
   return validity.notAfter;
 }
 
-/** A certificate that was made, for people. */
 export interface Issued {
   readonly paths: PairPaths;
   readonly bearer: Bearer;
@@ -57,7 +55,7 @@ export interface Issued {
   readonly notAfter: Date;
 }
 
-/** Makes a certificate for a node or a client with the authority in `folder`. A node that gets a new one keeps its hosts unless others are named. */
+/** Issues a node or client certificate with the CA in `folder`. A renewed node certificate keeps its hosts if `hosts` is empty. */
 export async function issueInto(
   folder: string,
   { kind, name }: Pick<Bearer, 'kind' | 'name'>,
@@ -65,17 +63,18 @@ export async function issueInto(
   { days, force }: IssueOptions,
 ): Promise<Issued> {
   const paths = pairPaths(folder, name);
-  if (name === authorityName) throw new UsageError(`"${name}" is the name of the authority: choose another`);
+  if (name === authorityName)
+    throw new UsageError(`the name "${name}" is reserved for the CA; choose another name`);
   const isRenewal = isTaken(paths);
   if (isRenewal && !force) {
-    throw new UsageError(`${paths.certificate} exists, and was left as it is. --force replaces it`);
+    throw new UsageError(`${paths.certificate} already exists. --force replaces it`);
   }
   const authority = readAuthority(folder);
   const { clusterOf, issueCertificate } = await import('../tls/issue-certificate.ts');
   const cluster = clusterOf(authority);
   if (cluster === undefined) {
     throw new UsageError(
-      `${folder} holds an authority that "kindred certs init" did not make: use your own tools for it`,
+      `the CA in ${folder} was not created by "kindred certs init"; issue certificates with the tools that created it`,
     );
   }
   const bearer = { kind, name, cluster };
@@ -101,14 +100,13 @@ function readAuthority(folder: string): KeyPair {
     const { code, message } = cause as NodeJS.ErrnoException;
     throw new UsageError(
       code === 'ENOENT'
-        ? `${folder} has no authority yet: make one with "kindred certs init", or name its folder with --folder`
-        : `the authority cannot be read: ${message}`,
+        ? `${folder} has no CA: create one with "kindred certs init", or specify its directory with --folder`
+        : `cannot read the CA: ${message}`,
       { cause },
     );
   }
 }
 
-/** The hosts of the certificate that is replaced. */
 function hostsOf({ certificate }: PairPaths): readonly string[] {
   const names = new X509Certificate(readFileSync(certificate)).subjectAltName ?? '';
   return [...names.matchAll(/(?:DNS|IP Address):([^,\s]+)/g)].map(([, host]) =>
@@ -121,7 +119,7 @@ function isTaken({ certificate, key }: PairPaths): boolean {
   return existsSync(certificate) || existsSync(key);
 }
 
-/** Each file appears whole, and only its owner may read it. A node that reads one new and one old file keeps what it had until both are new. */
+/** Writes each file atomically, readable only by its owner. A node that reads a mismatched pair keeps its current certificate. */
 function writePair({ certificate, key }: PairPaths, pair: KeyPair): void {
   mkdirSync(join(certificate, '..'), { recursive: true, mode: 0o700 });
   for (const [path, text] of [

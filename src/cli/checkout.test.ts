@@ -10,8 +10,8 @@ const root = join(import.meta.dirname, '../..');
 const folder = mkdtempSync(join(tmpdir(), 'kindred-checkout-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** `npx kindred` runs both, and may be typed in a second terminal before the first one has finished `npm ci`. */
-test('a checkout without dependencies says what to do, and npm can prepare it', async () => {
+/** `npx kindred` runs both, possibly in a second terminal while `npm ci` is still running. */
+test('a checkout without dependencies prints instructions, and npm can prepare it', async () => {
   for (const path of ['bin', 'tools/prepare-package.ts', 'package.json'])
     cpSync(join(root, path), join(folder, path), { recursive: true });
   mkdirSync(join(folder, 'src'));
@@ -22,11 +22,11 @@ test('a checkout without dependencies says what to do, and npm can prepare it', 
     stderr: expect.stringContaining('run `npm ci` first'),
   });
   mkdirSync(join(folder, 'node_modules/half-installed'), { recursive: true });
-  // Without a PATH it fails if it starts any program.
+  // With an empty PATH, the script fails if it starts any program.
   await run('/bin/sh', ['-c', manifest.scripts.prepare], { cwd: folder, env: { PATH: '' } });
 });
 
-/** What V8 says of its flags once `kindred --version` has ended. */
+/** Returns V8's tag for its flags after `kindred --version` has run. */
 async function flagsAfter(...flags: readonly string[]): Promise<string> {
   const tell = "import v8 from 'node:v8'; process.on('exit', () => console.log(v8.cachedDataVersionTag()));";
   const all = [
@@ -38,7 +38,7 @@ async function flagsAfter(...flags: readonly string[]): Promise<string> {
   return stdout.trim().split('\n').at(-1) as string;
 }
 
-test.runIf(process.versions.node.startsWith('24.'))('no node stops to compact its heap', async () => {
+test.runIf(process.versions.node.startsWith('24.'))('the launcher delays V8 heap compaction', async () => {
   const flag = '--gc-memory-reducer-start-delay-ms';
   const [usual, same] = await Promise.all([flagsAfter(), flagsAfter(`${flag}=2147483647`)]);
   expect(usual).toBe(same);

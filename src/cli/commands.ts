@@ -1,5 +1,3 @@
-/** Which commands there are. */
-
 import { Command } from 'commander';
 import { ALIAS_HELP } from './aliases.ts';
 import type { DevContext } from './commands/dev.ts';
@@ -13,10 +11,7 @@ const replicas = async (): Promise<AddCommands> =>
 const buckets = async (): Promise<AddCommands> => (await import('./commands/bucket.ts')).addBucketCommands;
 const writes = async (): Promise<AddCommands> => (await import('./commands/write.ts')).addWriteCommands;
 
-/**
- * What adds each command to the program, in the order of `--help`. A run loads only the command that it was asked for, because all of
- * them together take most of a second.
- */
+/** The loader of each command, in `--help` order. A run loads only its own command, because loading all takes most of a second. */
 const commands = {
   server: async () => (await import('./commands/server.ts')).addServerCommand,
   dev: async () => (await import('./commands/dev.ts')).addDevCommand,
@@ -51,7 +46,7 @@ const commands = {
 } as const satisfies Readonly<Record<string, () => Promise<AddCommands>>>;
 type CommandName = keyof typeof commands;
 
-/** The program with the command of this name, or with all commands if there is none of this name. */
+/** Builds the program with only the named command, or with all commands if the name is missing or unknown. */
 export async function buildProgram(context: DevContext, version: string, name?: string): Promise<Command> {
   const { terminal } = context;
   const program = new Command('kindred')
@@ -79,7 +74,7 @@ export async function buildProgram(context: DevContext, version: string, name?: 
   return program;
 }
 
-/** A value that was taken for an option may be a whole certificate. */
+/** Truncates the quoted argument, because a value that was mistaken for an option may be a whole certificate. */
 function shortened(error: string): string {
   return error.replace(/'([^']{60})[^']+'/, "'$1...'");
 }
@@ -88,17 +83,17 @@ function shortened(error: string): string {
 function patternAdvice(command: Command, error: string): string {
   if (!error.startsWith('error: too many arguments')) return '';
   if (command.name() === 'scan' || command.name() === 'count')
-    return `To select keys by their beginning, use: kindred ${command.name()} --prefix PREFIX\n`;
+    return `To select keys by prefix, use: kindred ${command.name()} --prefix PREFIX\n`;
   return command.name() === 'put' ? 'Put quotes around a KEY or VALUE that contains spaces.\n' : '';
 }
 
-/** What to do when a KEY or VALUE was taken for an option because it begins with a dash. */
+/** Returns advice for a KEY or VALUE that was mistaken for an option because it starts with a dash. */
 function dashAdvice(command: Command, error: string): string {
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';
   // Paths and names rarely begin with a dash, so the option itself is the likelier mistake.
   if (!names.some((name) => ['KEY', 'VALUE'].includes(name))) return '';
-  const file = names.includes('VALUE') ? ', or give the value with --file or on standard input' : '';
-  return `A ${names.join(' or ')} that begins with - needs -- before it: kindred ${command.name()} [options] -- ${names.join(' ')}${file}\n`;
+  const file = names.includes('VALUE') ? ', or pass the value with --file or on standard input' : '';
+  return `Put -- before a ${names.join(' or ')} that starts with -: kindred ${command.name()} [options] -- ${names.join(' ')}${file}\n`;
 }

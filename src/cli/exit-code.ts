@@ -1,19 +1,13 @@
-/** What the exit code of each command means. `--help` and docs/reference/cli.md describe them for users. */
+/** `EXIT_CODE_HELP` and docs/reference/cli.md describe each exit code. */
 
 /** Exit codes of commands that talk to a cluster. */
 export const CLIENT_EXIT = {
   ok: 0,
-  /** It failed, and for a write: nothing was changed. */
   failed: 1,
-  /** The command line is wrong; nothing was sent. */
   usage: 2,
-  /** A write was sent, and nobody knows whether it happened. */
   unknown: 3,
-  /** `get`: the key holds nothing. */
   absent: 4,
-  /** The key holds several versions, and nothing chose among them. */
   conflict: 5,
-  /** The command was carried out, and its answer could not be written to standard output. */
   outputLost: 6,
 } as const;
 
@@ -21,17 +15,12 @@ export const CLIENT_EXIT = {
 export const SERVER_EXIT = {
   ok: 0,
   failed: 1,
-  /** The command line or the configuration is wrong. */
   usage: 2,
-  /** The disk failed or is full, the data are damaged, or another process has them open. */
   storage: 3,
-  /** A port is in use. */
   portInUse: 4,
-  /** A second signal came before everything had stopped. */
   killed: 130,
 } as const;
 
-/** The table below the help of the program. */
 export const EXIT_CODE_HELP: string = `
 Exit codes of client commands:
   0  the command succeeded

@@ -12,7 +12,7 @@ afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true });
 });
 
-test('~ is the home directory at the beginning of a path, and nowhere else', () => {
+test('expands ~ only at the start of a path', () => {
   const replica = (): string => '/home/ann';
   expect(expandHome('~', replica)).toBe('/home/ann');
   expect(expandHome('~/kindred', replica)).toBe('/home/ann/kindred');
@@ -20,7 +20,7 @@ test('~ is the home directory at the beginning of a path, and nowhere else', () 
     expect(expandHome(path, replica)).toBe(path);
 });
 
-test('every source of storage.path may say ~', () => {
+test('expands ~ in every source of storage.path', () => {
   const file = { name: 'k.yaml', text: 'members: [{ id: n1, host: a }]\nstorage: { path: ~/kindred }\n' };
   const flags = [{ path: 'storage.path', value: '~/kindred', name: '--data' }];
   for (const sources of [{ file }, { flags }, { environment: { KINDRED_STORAGE_PATH: '~/kindred' } }]) {
@@ -30,16 +30,16 @@ test('every source of storage.path may say ~', () => {
 });
 
 test.each(['$HOME/kindred', `\${HOME}/kindred`, '$DATA', '~kindred/data'])(
-  'what only a shell replaces is refused: %s',
+  'rejects syntax that only a shell expands: %s',
   (path) => {
     const flags = [{ path: 'storage.path', value: path, name: '--data' }];
     expect(() => parseConfig({ flags, resolvePath: resolveDataPath })).toThrow(
-      /^configuration refused:\n {2}--data: storage\.path: .*write the path in full$/i,
+      /^invalid configuration:\n {2}--data: storage\.path: .*use the full path$/i,
     );
   },
 );
 
-test('data in a folder named "~" are not left behind', () => {
+test('does not abandon data in a directory named "~"', () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-home-path-'));
   folders.push(folder);
   process.chdir(folder);
@@ -47,7 +47,7 @@ test('data in a folder named "~" are not left behind', () => {
   mkdirSync(path, { recursive: true });
   expect(resolveDataPath(path)).toMatchObject({
     kind: 'problem',
-    message: expect.stringContaining('in a folder named "~": move them'),
+    message: expect.stringContaining('in a directory named "~": move the data'),
   });
   expect(resolveDataPath(`./${path}`)).toEqual({ kind: 'path', path: `./${path}` });
 });

@@ -1,4 +1,4 @@
-/** The program that a node's process is started with. */
+/** The entry point for spawning a node process. */
 
 import { join } from 'node:path';
 import { packageFolder } from '../config/package-folder.ts';

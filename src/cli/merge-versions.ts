@@ -1,22 +1,21 @@
-/** Rules that choose or merge siblings without asking anybody. */
+/** Rules that choose or merge siblings without prompting. */
 
 import { compareDots } from '../core/causality/clocks.ts';
 import { replicaId } from '../core/identity.ts';
 import type { Version } from '../gen/kindred/v1/types.ts';
 import { dataOf } from './output/response-text.ts';
 
-/** `latest`: written last by the clocks; `largest`: most bytes; `union`: every line of any of them once. */
 export type Pick = 'latest' | 'largest' | 'union';
 
 /**
- * The value written last, ties by dot, so that everybody picks the same; a deletion only where there is nothing else. The
- * same rule as that of reads that pick the latest. `versions` must not be empty.
+ * Returns the value with the latest timestamp, as a read with `--on-conflict latest` does. The dot breaks ties, so that all clients
+ * agree. Returns a deletion only if there is no value. `versions` must not be empty.
  */
 export function latestOf(versions: readonly Version[]): Version {
   return greatest(valuesElseAll(versions), (a, b) => compareWritten(a, b) || compareByDot(a, b));
 }
 
-/** The value with the most bytes, ties by time, then dot; a deletion only where there is nothing else. */
+/** Returns the largest value, breaking ties by timestamp and then by dot. Returns a deletion only if there is no value. */
 export function largestOf(versions: readonly Version[]): Version {
   return greatest(
     valuesElseAll(versions),
@@ -25,9 +24,7 @@ export function largestOf(versions: readonly Version[]): Version {
   );
 }
 
-/**
- * Every line that occurs in any of `texts`, once, in the order of first sight. Ends in a line end when one of them does.
- */
+/** Returns the distinct lines in order of first appearance. The result ends with a newline if any of `texts` does. */
 export function unionOfLines(texts: readonly string[]): string {
   const lines = new Set<string>();
   for (const text of texts) {
@@ -37,12 +34,11 @@ export function unionOfLines(texts: readonly string[]): string {
   return `${[...lines].join('\n')}${lines.size === 0 ? '' : end}`;
 }
 
-/** Oldest first, by the clocks, ties by dot. */
 export function oldestFirst(versions: readonly Version[]): Version[] {
   return [...versions].sort((a, b) => compareWritten(a, b) || compareByDot(a, b));
 }
 
-/** What a person edits: each version between markers that name it, as in a merge of source code. */
+/** Builds the document to edit, with the versions between conflict markers as in a source code merge. */
 export function conflictDocument(texts: readonly string[], names: readonly string[]): string {
   const parts = texts.map(
     (text, index) => `${MARKER_START} [${index + 1}] ${names[index] ?? ''}\n${withEnd(text)}`,
@@ -51,8 +47,8 @@ export function conflictDocument(texts: readonly string[], names: readonly strin
 }
 
 /**
- * Whether markers are left in what was edited, whole or damaged: then nobody has decided yet. What stands in one of the
- * `originals` is no marker, unless it looks exactly like ours.
+ * Returns true if the edited text still has a complete or partial conflict marker. A line from one of the `originals` doesn't
+ * count, unless it looks exactly like a generated marker.
  */
 export function hasConflictMarkers(text: string, originals: readonly string[]): boolean {
   const known = new Set(originals.flatMap(linesOf));

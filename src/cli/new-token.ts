@@ -1,11 +1,11 @@
-/** Makes a token. The secret stays here: the cluster is told its hash only. */
+/** Generates access tokens. The cluster receives only the hash, never the secret. */
 
 import { randomBytes } from 'node:crypto';
 import { tokenHash } from '../access/bearer-token.ts';
 
 export interface NewToken {
   readonly id: string;
-  /** The token itself. Whoever has it is the identity. */
+  /** The secret token. */
   readonly text: string;
   readonly hash: Uint8Array;
 }

@@ -1,5 +1,3 @@
-/** Parsers for numeric options. */
-
 import { InvalidArgumentError } from 'commander';
 
 /** The largest value of a `uint32` field in the API. */

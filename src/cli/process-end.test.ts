@@ -21,7 +21,7 @@ async function errorsOf(child: ChildProcess): Promise<string> {
 
 // Writes to this device fail as on a full disk.
 test.skipIf(!existsSync('/dev/full'))(
-  'an answer that does not fit on the disk is an error of every command',
+  'every command fails if its output does not fit on the disk',
   async () => {
     node.responses.get = () => found('red');
     for (const args of [
@@ -35,13 +35,17 @@ test.skipIf(!existsSync('/dev/full'))(
       const child = kindred(args, full);
       closeSync(full);
       const [errors, [code]] = await Promise.all([errorsOf(child), once(child, 'close')]);
-      expect([args, code, errors]).toEqual([args, 6, expect.stringMatching(/could not be written .*ENOSPC/)]);
+      expect([args, code, errors]).toEqual([
+        args,
+        6,
+        expect.stringMatching(/cannot write the result .*ENOSPC/),
+      ]);
     }
   },
   60_000,
 );
 
-test('a command whose reader has gone ends silently, as other tools do', async () => {
+test('a command exits silently if its reader closes the pipe', async () => {
   const child = kindred(['status', '--watch', '10ms', '--json'], 'pipe');
   const end = once(child, 'close');
   const errors = errorsOf(child);
@@ -50,7 +54,7 @@ test('a command whose reader has gone ends silently, as other tools do', async (
   expect([await end, await errors]).toEqual([[141, null], '']);
 });
 
-test('Ctrl-C during a write tells how to send it again', async () => {
+test('Ctrl-C during a write prints how to retry it', async () => {
   node.hangs = true;
   const child = kindred(['put', 'k', 'v'], 'pipe');
   const end = once(child, 'close');
@@ -60,6 +64,6 @@ test('Ctrl-C during a write tells how to send it again', async () => {
   const id = Buffer.from(node.asked.puts[0]?.options?.requestId ?? []).toString('hex');
   expect([await end, await errors]).toEqual([
     [null, 'SIGINT'],
-    expect.stringContaining(`--request-id ${id}:`),
+    expect.stringContaining(`--request-id ${id},`),
   ]);
 });

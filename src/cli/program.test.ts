@@ -12,40 +12,40 @@ const wrongUsage: [string[], RegExp][] = [
   [['got', 'k'], /unknown command 'got'/],
   [['get', 'k', '--level', 'any'], /argument 'any' is invalid/],
   [['get', 'k', '--level', 'one', '--replicas', '1'], /cannot be used with/],
-  [['get', 'k', '--replicas', '0'], /whole number from 1/],
+  [['get', 'k', '--replicas', '0'], /whole number of at least 1/],
   [['get', 'k', '--timeout', '5'], /must be a number with a unit/],
   [['get', 'k', '-e', 'host'], /endpoint "host" must be host:port/],
   [['get', 'k', '-e', 'host:70000'], /must be host:port/],
   [['get', 'k', '--min-context', '!'], /--min-context is not base64/],
-  [['put', 'k', 'v', '-f', '/dev/null'], /VALUE and --file are both given/],
+  [['put', 'k', 'v', '-f', '/dev/null'], /VALUE and --file cannot be used together/],
   [['put', 'k', '-f', '/nowhere/x'], /--file: ENOENT/],
   [['put', 'k', 'v', '-c', ''], /--context is empty/],
   [['touch', 'k', '--never', '-c', ''], /--context is empty/],
   [['get', 'k', '--min-context', ''], /--min-context is empty/],
   [['put', 'k', 'v', '--request-id', 'abc'], /must be 32 hex digits/],
   [['put', 'k', 'v', '--metadata', 'x'], /must be name=value/],
-  [['put', 'k', 'v', '--ttl', '1s', '--keep-ttl'], /choose one/],
-  [['touch', 'k'], /--ttl 1h or --never/],
+  [['put', 'k', 'v', '--ttl', '1s', '--keep-ttl'], /cannot be used together/],
+  [['touch', 'k'], /exactly one of --ttl and --never/],
   [['bench', '--level', 'any'], /--level any is for writes only/],
   [['dev', '--nodes', '51'], /at most 50/],
   [['get', 'k', '--timeout', '30d'], /at most 1h/],
   [['put', 'k', 'v', '--timeout', '400d'], /at most 1h/],
-  [['bench', '--duration', '30d'], /--duration is above 1h/],
+  [['bench', '--duration', '30d'], /--duration must be at most 1h/],
   [['status', '--watch', '30d'], /at most 24d/],
   [['keys', 'cart-*'], /kindred scan --prefix PREFIX/],
   [['set', 'k', 'two', 'words'], /Put quotes around/],
   [['constructor'], /unknown command/],
-  [['put', 'k'], /VALUE is missing: give it, or --file PATH, or - for standard input/],
+  [['put', 'k'], /VALUE is missing: pass it as an argument, with --file PATH, or as -/],
 ];
 
-test.each(wrongUsage)('wrong usage is exit code 2 and sends nothing: %j', async (args, message) => {
+test.each(wrongUsage)('a usage error exits with code 2 and sends nothing: %j', async (args, message) => {
   const result = await run(args);
   expect(result.code).toBe(2);
   expect(result.err).toMatch(message);
   expect([node.asked.gets, node.asked.puts].flat()).toEqual([]);
 });
 
-test('a command line that does not parse is told as JSON too where that was asked for', async () => {
+test('reports a parse error as JSON with --json', async () => {
   const result = await run(['get', 'k', '--json', '--nonsense']);
   expect(result.code).toBe(2);
   expect(result.json()).toEqual({
@@ -89,7 +89,7 @@ test('version, help and completion', async () => {
   expect((await run([])).code).toBe(2);
 });
 
-test('an argument whose bytes were not UTF-8 is refused, and so is never taken for another', async () => {
+test('rejects an argument that is not valid UTF-8', async () => {
   const cafe = 'caf\ufffd';
   for (const args of [
     ['get', cafe],
@@ -104,18 +104,18 @@ test('an argument whose bytes were not UTF-8 is refused, and so is never taken f
   }
   expect((await run(['get', cafe, '--json'])).json()).toMatchObject({ error: { code: 'USAGE' } });
   expect([node.asked.gets, node.asked.puts, node.asked.deletes].flat()).toEqual([]);
-  // The character U+FFFD itself is a text as any other.
+  // A literal U+FFFD is valid text.
   const commandLine = (bytes: Uint8Array) => corruptArgument(['put', cafe], () => bytes);
   expect(commandLine(Buffer.from(`node\0main.ts\0put\0${cafe}\0`))).toBeUndefined();
   expect(commandLine(Buffer.from('node\0main.ts\0put\0caf\xe9\0', 'latin1'))).toBe(cafe);
 });
 
-test('a value that begins with a dash: the refusal says how to give it', async () => {
+test('explains how to pass a value that starts with a dash', async () => {
   const certificate = `-----BEGIN CERTIFICATE-----\n${'A'.repeat(2000)}`;
   const { code, err } = await run(['put', 'k', certificate]);
   expect(code).toBe(2);
   expect(err).toContain(
-    'needs -- before it: kindred put [options] -- KEY VALUE, or give the value with --file',
+    'that starts with -: kindred put [options] -- KEY VALUE, or pass the value with --file',
   );
   expect(err.length).toBeLessThan(400);
   expect((await run(['put', '--', 'k', certificate])).code).toBe(0);
@@ -124,7 +124,7 @@ test('a value that begins with a dash: the refusal says how to give it', async (
     ['get', 'k', '--lvel', 'one'],
     ['put', 'k', 'v', '--ttl'],
   ])
-    expect((await run(args)).err).not.toContain('begins with -');
+    expect((await run(args)).err).not.toContain('starts with -');
 });
 
 test.each(['bash', 'zsh', 'fish', 'powershell'])(
@@ -139,7 +139,7 @@ test.each(['bash', 'zsh', 'fish', 'powershell'])(
   },
 );
 
-test('levels are taken as answers write them, too', async () => {
+test('accepts levels in the spelling of the API', async () => {
   await run(['get', 'k', '--level', 'LOCAL_QUORUM']);
   expect(node.asked.gets[0]?.options?.strength).toEqual({
     $case: 'consistency',

@@ -1,18 +1,15 @@
-/** The command line of Kindred: how a run ends. */
-
 import { expandAlias } from './aliases.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import { corruptArgument } from './output/argument-text.ts';
 import { escapingTerminal, type Terminal } from './output/terminal.ts';
 
-/** What the process knows of the program. */
 export interface ProgramOptions {
   readonly version: string;
-  /** The bytes of the command line, where the system tells them. */
+  /** Returns the raw bytes of the command line, if the system provides them. */
   readonly commandLine?: () => Uint8Array | undefined;
 }
 
-/** Runs `kindred` with these arguments (without the program's own name). Returns the exit code; prints only to `streams`. */
+/** Runs `kindred` with the arguments after the program name, and returns the exit code. Prints only to `streams`. */
 export async function runKindred(
   typed: readonly string[],
   streams: Terminal,
@@ -23,8 +20,8 @@ export async function runKindred(
   const corrupt = corruptArgument(args, commandLine);
   if (corrupt !== undefined) {
     const message =
-      `the argument ${JSON.stringify(corrupt)} is not valid UTF-8, and was not taken as it is: ` +
-      'give KEY and VALUE with --hex or --base64, or the value on standard input with -';
+      `the argument ${JSON.stringify(corrupt)} is not valid UTF-8: ` +
+      'pass KEY and VALUE with --hex or --base64, or use - to read the value from standard input';
     if (asksForJson(args)) terminal.out(await usageJson(message));
     else terminal.err(`error: ${message}\n`);
     return CLIENT_EXIT.usage;
@@ -34,7 +31,7 @@ export async function runKindred(
     terminal.out(`${version}\n`);
     return CLIENT_EXIT.ok;
   }
-  // Loaded only now, because `--version` needs none of it.
+  // Loaded on demand, because `--version` doesn't need them.
   const [{ CommanderError }, { buildProgram }] = await Promise.all([
     import('commander'),
     import('./commands.ts'),
@@ -55,19 +52,19 @@ export async function runKindred(
     return exitCode;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
-    // Help and version end so as well, with 0. Anything else that commander refuses is wrong usage.
+    // Commander also throws after printing help or the version, with exit code 0. Any other code is a usage error.
     if (error.exitCode === 0) return CLIENT_EXIT.ok;
     if (asksForJson(args)) terminal.out(await usageJson(error.message.replace(/^error: /, '')));
     return CLIENT_EXIT.usage;
   }
 }
 
-/** Loaded only for this, because it brings the errors of gRPC along. */
+/** Loads the module on demand, because it imports the gRPC error types. */
 async function usageJson(message: string): Promise<string> {
   return (await import('./run-command.ts')).usageJson(message);
 }
 
-/** Whether the answer was to be JSON, as far as a command line that does not parse can tell. For `dev` it is the log. */
+/** Guesses whether a command line that failed to parse requested JSON. For `dev`, `--json` applies only to the log. */
 function asksForJson(args: readonly string[]): boolean {
   const end = args.indexOf('--');
   return args[0] !== 'dev' && args.slice(0, end < 0 ? args.length : end).includes('--json');

@@ -1,4 +1,4 @@
-/** What all client commands share: a client, text or JSON output, Ctrl-C, the exit code, and the report of a failure. */
+/** The shared parts of client commands: the client, text or JSON output, Ctrl-C, exit codes and error reports. */
 
 import type { WriteOptions } from '../gen/kindred/v1/types.ts';
 import type { ClusterClient } from './client/client.ts';
@@ -8,10 +8,9 @@ import { CLIENT_EXIT } from './exit-code.ts';
 import { ProgressLine } from './output/progress-line.ts';
 import { type Terminal, UsageError } from './output/terminal.ts';
 
-/** What the commands of one run share: where to print, and the exit code they end with. */
 export interface CommandContext {
   readonly terminal: Terminal;
-  /** The first code that is not 0 stays. */
+  /** Sets the exit code. The first nonzero code wins. */
   exit(code: number): void;
 }
 
@@ -47,7 +46,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
     else text();
   }
 
-  /** Prints a line for people on standard error, except with `--json`. */
+  /** Prints a line on standard error, except with `--json`. */
   note(text: string): void {
     this.progress.clear();
     if (this.flags.json !== true) this.terminal.err(`${text}\n`);
@@ -136,12 +135,12 @@ async function reportFailure(
 
 function interruptedText(requestId: string): string {
   return (
-    '\ninterrupted: the outcome of the write is UNKNOWN: it may have happened, or may appear later\n' +
-    `  what to do: send it again with --request-id ${requestId}: then it counts once\n`
+    '\ninterrupted: the outcome of the write is UNKNOWN: it may have been applied, or may be applied later\n' +
+    `  what to do: retry with --request-id ${requestId}, so that the write is applied only once\n`
   );
 }
 
-/** The JSON answer to a command line that asks for something impossible. `soFar`: what was done before that came to light. */
+/** Formats a usage error as JSON. `soFar` is the result of any work that was done before the error was detected. */
 export function usageJson(message: string, soFar?: object): string {
   const outcome = soFar === undefined ? 'not-applied' : 'unknown';
   return `${JSON.stringify({ ...soFar, error: { message, code: 'USAGE', outcome } })}\n`;

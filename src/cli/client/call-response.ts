@@ -4,21 +4,21 @@ import { type ClientHttp2Stream, constants, type Http2Session, type IncomingHttp
 import { MessageReader } from '../../grpc/framing.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
 
-/** How a call without an answer ended. */
+/** The status of a failed call. */
 export interface CallEnd {
-  /** Name of the gRPC code: `UNAVAILABLE`. */
+  /** The name of the gRPC code, such as `UNAVAILABLE`. */
   readonly code: string;
   readonly message: string;
-  /** The bytes of a `google.rpc.Status`, where the server sent one. */
+  /** The encoded `google.rpc.Status`, if the server sent one. */
   readonly status?: Uint8Array | undefined;
-  /** The server did not look at the request. */
+  /** True if the server did not process the request. */
   readonly isRejected?: true;
 }
 
-/** Answers larger than gRPC's 4 MiB: a key may hold 8 MiB of siblings. */
+/** Higher than gRPC's default of 4 MiB, because a key may hold 8 MiB of siblings. */
 export const RESPONSE_BYTES_MAX: number = 16 * 1024 * 1024;
 
-/** Codes for answers of HTTP servers (https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md). */
+/** See https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md. */
 const codeOfHttpStatus: ReadonlyMap<number, string> = new Map([
   [400, 'INTERNAL'],
   [401, 'UNAUTHENTICATED'],
@@ -86,10 +86,10 @@ class ResponseReader {
 
 const malformed: CallEnd = {
   code: 'INTERNAL',
-  message: 'the answer is not one whole message without compression',
+  message: 'the response is not a single complete, uncompressed message',
 };
 
-/** The message that answers the call on `stream`, or how the call ended. `giveUp` cancels it, and it ends with `tooLate`. */
+/** Returns the response of a unary call, or its failure. Aborting `giveUp` cancels the call with the message `tooLate`. */
 export async function receiveResponse(
   stream: ClientHttp2Stream,
   giveUp: AbortSignal,
@@ -97,7 +97,7 @@ export async function receiveResponse(
 ): Promise<Uint8Array | CallEnd> {
   const response = new ResponseReader(stream, RESPONSE_BYTES_MAX);
   const onGiveUp = (): void => response.cancel({ code: 'DEADLINE_EXCEEDED', message: tooLate });
-  // A process that stood still may find its time over before it has sent anything.
+  // If the process was paused, the deadline may have passed before anything was sent.
   if (giveUp.aborted) onGiveUp();
   giveUp.addEventListener('abort', onGiveUp);
   stream.on('data', (chunk: Buffer) => {
@@ -128,7 +128,7 @@ export async function* receiveMessages(
 ): AsyncGenerator<Uint8Array, CallEnd | undefined> {
   const response = new ResponseReader(stream, bytesMax);
   const onSilence = (): void =>
-    stream.session?.destroy(new Error(`the server has said nothing for ${silentMsMax} ms`));
+    stream.session?.destroy(new Error(`the server sent nothing for ${silentMsMax} ms`));
   const listen = () => (silentMsMax === undefined ? undefined : setTimeout(onSilence, silentMsMax));
   let silence = listen();
   try {
@@ -147,28 +147,25 @@ export async function* receiveMessages(
   return await response.ended;
 }
 
-/**
- * How a call ended on which the server did not have the last word. Node says `cancelled` of streams that lose their connection.
- */
+/** Describes a call that ended without a status. Node reports a stream that loses its connection as canceled. */
 function brokenOff(
   { rstCode }: ClientHttp2Stream,
   session: Http2Session | undefined,
   error: Error | undefined,
 ): CallEnd {
-  // RFC 9113, 8.7: the server has processed nothing of such a stream.
+  // RFC 9113, 8.7: the server has not processed any part of a refused stream.
   if (rstCode === constants.NGHTTP2_REFUSED_STREAM)
-    return { code: 'UNAVAILABLE', message: 'the server takes no more calls', isRejected: true };
+    return { code: 'UNAVAILABLE', message: 'the server is not accepting new calls', isRejected: true };
   if (session === undefined || session.closed || session.destroyed)
     return { code: 'UNAVAILABLE', message: error?.message ?? 'Connection dropped' };
   const code = codeOfReset.get(rstCode ?? 0) ?? 'INTERNAL';
   return { code, message: `the server ended the call without a status (HTTP/2 code ${rstCode})` };
 }
 
-/** The failure that the response headers and trailers report, if any. */
 function reportedFailure(headers: IncomingHttpHeaders): CallEnd | undefined {
   const code = headers['grpc-status'];
   if (code === undefined) {
-    // A number, whatever the types of Node say.
+    // The status is a number, despite Node's type declarations.
     const http = Number(headers[':status'] ?? 200);
     if (http === 200) return undefined;
     return { code: codeOfHttpStatus.get(http) ?? 'UNKNOWN', message: `Received HTTP status code ${http}` };
@@ -185,6 +182,6 @@ function decoded(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text; // Made by somebody else, and good enough as it is.
+    return text; // Another server may not have percent-encoded the message.
   }
 }

@@ -5,24 +5,24 @@ import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
-test('the server knows the deadline, and a read that exceeds it failed', async () => {
+test('sends the deadline to the server, and reports a read that exceeds it as failed', async () => {
   node.hangs = true;
   const result = await run(['get', 'k', '--timeout', '200ms', '--json']);
   expect(result.code).toBe(1);
-  // "no answer within" is the client's own word, for servers that stay silent even after it.
+  // The client's own "no response within" message is only for servers that stay silent past the deadline.
   expect(result.json()).toMatchObject({
     error: { code: 'DEADLINE_EXCEEDED', outcome: 'not-a-write', message: 'Deadline exceeded' },
   });
 });
 
-test('an node.endpoint that cannot be reached is passed over, for reads and for writes', async () => {
+test('reads and writes skip an unreachable endpoint', async () => {
   node.responses.get = () => found('hi');
   expect((await run(['get', 'k', '-e', `127.0.0.1:1,${node.endpoint}`])).out).toBe('hi');
   expect((await run(['put', 'k', 'v', '-e', '127.0.0.1:1', '-e', node.endpoint])).code).toBe(0);
   expect(node.asked.puts).toHaveLength(1);
 });
 
-test('once an attempt may have happened, a later refusal does not make it definite', async () => {
+test('the outcome stays unknown if a later attempt is rejected', async () => {
   node.failure = () => {
     node.failure = failureOf(Code.UNAVAILABLE, 'too few', {
       reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,

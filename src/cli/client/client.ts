@@ -1,6 +1,6 @@
 /**
- * Calls to a cluster through any of several endpoints. Reads go on to the next endpoint when one cannot be reached; so
- * do writes, because every write of the command line has a request id and therefore counts once, wherever it arrives.
+ * Calls a cluster through any of several endpoints, and fails over when one is unreachable. Writes can fail over too, because their
+ * request IDs ensure that they are applied only once.
  */
 
 import { isIPv6 } from 'node:net';
@@ -35,7 +35,7 @@ type UnaryCall = <Methods, Name extends keyof Methods>(
   request: RequestOf<Methods[Name]>,
 ) => Promise<ResponseOf<Methods[Name]>>;
 
-/** One node, for the calls of one attempt. */
+/** The node that one attempt calls. */
 export interface Node {
   readonly endpoint: string;
   readonly call: UnaryCall;
@@ -47,12 +47,11 @@ interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
   readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
 }
 
-/** Where clients find a node when nothing else is said. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:7400';
 
 const ENDPOINTS_MAX = 100;
 
-/** Endpoints from `--endpoint` (repeatable, comma separated), else KINDRED_ENDPOINT, else the default. */
+/** Returns the endpoints from `--endpoint` (repeatable, comma-separated), from KINDRED_ENDPOINT, or the default, in that order. */
 export function parseEndpoints(flags: readonly string[], environment: string | undefined): string[] {
   const given =
     flags.length > 0 ? flags : environment === undefined || environment === '' ? [] : [environment];
@@ -62,26 +61,25 @@ export function parseEndpoints(flags: readonly string[], environment: string | u
     if (problem !== undefined) throw new UsageError(`endpoint "${endpoint}" ${problem}`);
   }
   if (endpoints.length > ENDPOINTS_MAX)
-    throw new UsageError(`${endpoints.length} endpoints; at most ${ENDPOINTS_MAX}`);
+    throw new UsageError(`too many endpoints: got ${endpoints.length}, but the limit is ${ENDPOINTS_MAX}`);
   return endpoints.length > 0 ? [...new Set(endpoints)] : [DEFAULT_ENDPOINT];
 }
 
-/** Says why `endpoint` is not `host:port`. Undefined when it is. */
 function endpointProblem(endpoint: string): string | undefined {
   if (/^[a-z][a-z0-9+.-]*:\/\//i.test(endpoint))
-    return 'must be host:port, as 127.0.0.1:7400, without a scheme such as http://';
+    return 'must be host:port, such as 127.0.0.1:7400, without a scheme like http://';
   if (isIPv6(endpoint) || isIPv6(endpoint.replace(/:\d+$/, '')))
-    return 'must have its IPv6 address in brackets, as [::1]:7400';
+    return 'must have its IPv6 address in brackets, such as [::1]:7400';
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(endpoint) ?? [];
   if (port === undefined || Number(port) < 1 || Number(port) > 65_535)
-    return 'must be host:port, as 127.0.0.1:7400';
+    return 'must be host:port, such as 127.0.0.1:7400';
   if (bracketed !== undefined)
-    return isIPv6(bracketed) ? undefined : 'must have an IPv6 address in its brackets';
+    return isIPv6(bracketed) ? undefined : 'must have an IPv6 address between the brackets';
   const problem = hostProblem(plain ?? '');
   return problem === undefined ? undefined : `must be host:port, and its host ${problem}`;
 }
 
-/** Calls through the first endpoint that works. Close it when done. */
+/** The caller must close the client. */
 export class ClusterClient {
   readonly endpoints: readonly string[];
   readonly #options: ClientOptions & ConnectionOptions;
@@ -98,7 +96,7 @@ export class ClusterClient {
     return this.#options.token?.();
   }
 
-  /** A client with the same endpoints and credentials, but with connections and timeouts of its own. */
+  /** Returns a client with the same endpoints and credentials, but with its own connections and timeouts. */
   withTimeouts(timeouts: Pick<ConnectionOptions, 'timeoutMs' | 'keepaliveMs'>): ClusterClient {
     const { tls, token } = this.#options;
     return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
@@ -112,25 +110,25 @@ export class ClusterClient {
   readonly mutate: UnaryCall = (service, method, request) =>
     this.write((node) => node.call(service, method, request));
 
-  /**
-   * The answer of `ask`, through one endpoint after the other while none can be reached. Throws CallFailure; when an
-   * earlier attempt of a write may have happened, its outcome is unknown whatever the later ones said.
-   */
+  /** Runs `ask` against each endpoint in turn until one is reachable. Throws CallFailure. */
   async read<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
     return this.#attempt(false, ask);
   }
 
-  /** As {@link read}, for a write that carries a request id. `isAgain`: another node was sent it before. */
+  /**
+   * Like {@link read}, for a write with a request ID. `isAgain` is true if another node was tried first. If any attempt may have
+   * been applied, a failure has an unknown outcome regardless of later attempts.
+   */
   async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
     return this.#attempt(true, ask);
   }
 
-  /** As {@link write}, without a request id: when a node may have got it, no other one is asked. */
+  /** Like {@link write}, for a write without a request ID. Doesn't fail over once a node may have received the write. */
   async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
     return this.#attempt(true, ask, true);
   }
 
-  /** The answer of `ask` through this endpoint and no other. Throws CallFailure. */
+  /** Runs `ask` against one endpoint, without failover. Throws CallFailure. */
   async at<Response>(
     endpoint: string,
     writes: boolean,
@@ -205,7 +203,7 @@ export class ClusterClient {
       ? await this.#options.secureClusterAt?.(call.endpoint)
       : undefined;
     if (cluster !== undefined)
-      error.message += `. To use the certificates of your clusters file, add --cluster ${cluster}`;
+      error.message += `. To use the certificates from your clusters file, add --cluster ${cluster}`;
     const failure = callFailure(error, call);
     failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.token !== sentToken;
     return failure;
@@ -225,7 +223,7 @@ export class ClusterClient {
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
         const failure = mayHaveHappened ? error.afterUnknown() : error;
-        // An error that somebody has to fix is more useful than the news that another node is down.
+        // An error that the user has to fix is more useful than a report that another node is down.
         const saysLess =
           (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
           failure.reason === 'CONNECTION' &&

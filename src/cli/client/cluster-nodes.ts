@@ -1,4 +1,4 @@
-/** For commands that call every node of a cluster: finds the nodes, and calls each. */
+/** Helpers for commands that call every node of a cluster. */
 
 import type { Command } from 'commander';
 import { Semaphore } from '../../env/async.ts';
@@ -12,32 +12,29 @@ import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { CallFailure } from './failure.ts';
 
-/** A node that can be asked. */
 export interface ClusterNode {
   readonly id: string;
-  /** Where clients reach it. */
+  /** The client address. */
   readonly address: string;
 }
 
-/** What a node answered, or why it did not. */
 export type NodeResponse<Response> =
   | { readonly kind: 'answer'; readonly node: ClusterNode; readonly response: Response }
   | { readonly kind: 'failure'; readonly node: ClusterNode; readonly failure: CallFailure };
 
-/** Nodes that are asked at the same time. */
+/** The maximum number of concurrent calls. */
 const askedAtOnceMax = 16;
 
-/** Adds the option that chooses nodes. */
 export function addNodeOption(command: Command): Command {
   return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
 }
 
-/** The topology as the first node that responds sees it. Throws CallFailure. */
+/** Returns the topology from the first node that responds. Throws CallFailure. */
 export async function clusterTopology(client: ClusterClient): Promise<Topology | undefined> {
   return (await client.query(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology;
 }
 
-/** The nodes of the cluster, or those of them that `chosen` names. Throws CallFailure, or UsageError for a name that no node has. */
+/** Returns all nodes, or those listed in `chosen`. Throws CallFailure, or UsageError for an unknown ID. */
 export async function clusterNodes(
   client: ClusterClient,
   chosen: string | undefined,
@@ -48,17 +45,19 @@ export async function clusterNodes(
   return [...new Set(chosen.split(',').map((id) => id.trim()))].map((id) => {
     const node = all.find((one) => one.id === id);
     if (node !== undefined) return node;
-    throw new UsageError(`--node: there is no "${id}", only ${all.map((one) => one.id).join(', ')}`);
+    throw new UsageError(
+      `--node: unknown node "${id}"; the nodes are ${all.map((one) => one.id).join(', ')}`,
+    );
   });
 }
 
-/** How the first node that answers sees each member: `up`, `suspect` or `failed`, by id. Throws CallFailure. */
+/** Maps each member's ID to `up`, `suspect` or `failed`, according to the first node that responds. Throws CallFailure. */
 export async function livenessOfMembers(client: ClusterClient): Promise<ReadonlyMap<string, string>> {
   const topology = await clusterTopology(client);
   return new Map((topology?.nodes ?? []).map(({ id, state }) => [id, nodeStateText(state)]));
 }
 
-/** Calls each of the nodes, some at a time, and gives their answers in the same order. */
+/** Calls the nodes with limited concurrency, and returns their responses in the same order. */
 export function askNodes<Response>(
   client: ClusterClient,
   nodes: readonly ClusterNode[],
@@ -68,10 +67,9 @@ export function askNodes<Response>(
   return Promise.all(nodes.map((node) => semaphore.run(() => askNode(client, node, ask))));
 }
 
-/** One line for each node that didn't respond. */
 export function failureLines(responses: readonly NodeResponse<unknown>[]): string[] {
   return responses.flatMap((one) =>
-    one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
+    one.kind === 'failure' ? [`${one.node.id}: request failed: ${one.failure.message}\n`] : [],
   );
 }
 
@@ -90,7 +88,7 @@ export async function askNode<Response>(
   }
 }
 
-/** `up`, `suspect`, `failed`. */
+/** Returns `up`, `suspect` or `failed`. */
 export function nodeStateText(state: NodeState): string {
   return nodeStateToJSON(state)
     .replace(/^NODE_STATE_/, '')

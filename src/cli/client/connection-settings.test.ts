@@ -1,4 +1,4 @@
-/** Commands over TLS: where they find their certificates, and what they say when a connection does not come about. */
+/** Tests how commands find their certificates, and how they report TLS failures. */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,7 +32,6 @@ async function start(rules: Partial<GateOptions> = {}, own?: KeyPair): Promise<S
   return port;
 }
 
-/** The files of a client. */
 function filesOf(
   pair: KeyPair,
   ca = authority.certificate,
@@ -73,11 +72,13 @@ test('certificates come from flags or the environment', async () => {
   ).toMatchObject({ code: 0 });
   expect(await put(port, ['--ca', ca])).toMatchObject({
     code: 1,
-    err: expect.stringMatching(/this port asks for a certificate.*--cert.*UNAUTHENTICATED(.|\n)*NOT APPLIED/),
+    err: expect.stringMatching(
+      /this port requires a client certificate.*--cert.*UNAUTHENTICATED(.|\n)*NOT APPLIED/,
+    ),
   });
 });
 
-test('a file has clusters by name', async () => {
+test('reads named clusters from the clusters file', async () => {
   const port = await start({ certificates: 'required' });
   const { folder } = filesOf(alice);
   const clusters = { shop: { endpoints: [port.address], ca: 'ca.crt', cert: 'tls.crt', key: 'tls.key' } };
@@ -87,7 +88,7 @@ test('a file has clusters by name', async () => {
   const own = { shop: { ...clusters.shop, ca: '../ca.crt', cert: '../tls.crt', key: '../tls.key' } };
   write({ clusters: own });
   const replica = { XDG_CONFIG_HOME: folder };
-  // Something else listens where the environment says.
+  // The environment points to a different endpoint.
   const elsewhere = (args: string[], environment: Record<string, string> = {}): Promise<CommandResult> =>
     runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], {
       environment: { ...replica, ...environment },
@@ -96,11 +97,11 @@ test('a file has clusters by name', async () => {
   expect(await elsewhere([], { KINDRED_CLUSTER: 'shop', KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
   write({ default: 'shop', clusters: own });
   expect(await elsewhere([], { KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
-  // The default is not mixed with what somebody names.
+  // The default cluster is ignored if the user specifies an endpoint.
   expect(await elsewhere([])).toMatchObject({ code: 1, err: expect.stringContaining('connection refused') });
   expect(await elsewhere(['--cluster', 'ship'])).toMatchObject({
     code: 2,
-    err: expect.stringMatching(/clusters\.yaml has no cluster "ship", but shop/),
+    err: expect.stringMatching(/clusters\.yaml has no cluster "ship"; defined clusters: shop/),
   });
   write({ clusters: { shop: { endpoint: 'x' } } });
   expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({
@@ -109,11 +110,11 @@ test('a file has clusters by name', async () => {
   });
   expect(await elsewhere(['--cluster', 'shop'], { KINDRED_CLUSTERS: '/nowhere' })).toMatchObject({
     code: 2,
-    err: expect.stringContaining('there is no file /nowhere'),
+    err: expect.stringContaining('/nowhere does not exist'),
   });
 });
 
-test('a token is for the default cluster, and does not lead away from it', async () => {
+test('a token does not disable the default cluster', async () => {
   const { folder, ca } = filesOf(alice);
   const path = join(folder, 'clusters.yaml');
   const shop = { endpoints: ['127.0.0.1:7999'], ca, token: 'of-the-file' };
@@ -130,13 +131,13 @@ test('a token is for the default cluster, and does not lead away from it', async
   }
 });
 
-test('files that cannot be used are wrong usage', async () => {
+test('an invalid file is a usage error', async () => {
   const port = await start();
   const { ca, cert, key } = filesOf(alice);
   for (const [args, message] of [
-    [['--cert', cert], /--cert and --key go together/],
+    [['--cert', cert], /--cert and --key must be used together/],
     [['--ca', '/nowhere'], /--ca: ENOENT/],
-    [['--ca', key], /holds no certificate in PEM form/],
+    [['--ca', key], /--ca: .*PEM/],
   ] as const) {
     const result = await put(port, [...args]);
     expect(result.err).toMatch(message);
@@ -145,7 +146,7 @@ test('files that cannot be used are wrong usage', async () => {
   expect(await put(port, ['--ca', ca])).toMatchObject({ code: 0 });
 });
 
-test('a failure names its cause', async () => {
+test('a TLS failure reports its cause', async () => {
   const stranger = await TestAuthority.create();
   const { ca } = filesOf(alice);
   const foreign = filesOf(alice, stranger.certificate).ca;
@@ -155,8 +156,8 @@ test('a failure names its cause', async () => {
   const plain = await startClientPort();
   cleanups.push(() => plain.stop());
   const cases: [ClientPort, string[], RegExp][] = [
-    [await start(), [], /this port takes TLS only, and the connection is plain text.*--ca/],
-    [plain, ['--ca', ca], /the port speaks plain text, and not TLS: leave --ca/],
+    [await start(), [], /this port takes TLS only, but the connection is plaintext.*--ca/],
+    [plain, ['--ca', ca], /the port speaks plain text, and not TLS: omit --ca/],
     [
       await start(),
       ['--ca', foreign],
@@ -167,14 +168,14 @@ test('a failure names its cause', async () => {
     [
       await start({}, early),
       ['--ca', ca],
-      /the certificate of the node is not valid yet.*compare the clocks/,
+      /the certificate of the node or its CA is not valid yet.*compare the clocks/,
     ],
+    [await start({}, elsewhere), ['--ca', ca], /is for n1\.example\.com, not for 127\.0\.0\.1: connect with/],
     [
-      await start({}, elsewhere),
+      await start({}, alice),
       ['--ca', ca],
-      /is for n1\.example\.com, and not for 127\.0\.0\.1: name the node/,
+      /was made for another use: issue a node certificate with "kindred certs node/,
     ],
-    [await start({}, alice), ['--ca', ca], /was made for another use: make one with "kindred certs node/],
   ];
   for (const [port, args, message] of cases) {
     const result = await put(port, args);
@@ -184,7 +185,7 @@ test('a failure names its cause', async () => {
     expect(result.code).toBe(1);
     expect(port.coordination.writes).toBe(0);
   }
-  // That another node is down says less.
+  // The TLS error takes precedence over another node being down.
   const port = await start({}, expired);
   const either = await put(port, ['--ca', ca, '-e', `${port.address},127.0.0.1:1`]);
   expect(either.err).toMatch(/the certificate of the node has expired/);

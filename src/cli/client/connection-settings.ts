@@ -1,6 +1,6 @@
 /**
- * Where a command connects to, and with which certificates: from its flags, from the environment, or from a file with named clusters, as
- * kubectl has one. (It calls them contexts. Here a context is what a client has seen of a key.)
+ * Resolves a command's endpoints and credentials from its flags, the environment, or a file of named clusters (like kubectl's
+ * contexts).
  */
 
 import type { X509Certificate } from 'node:crypto';
@@ -14,7 +14,6 @@ import { parseEndpoints } from './client.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { type TokenSource, tokenSource } from './token-source.ts';
 
-/** Flags of every command that talks to a cluster. */
 export interface TargetFlags {
   readonly endpoint: readonly string[];
   readonly cluster?: string;
@@ -26,15 +25,14 @@ export interface TargetFlags {
 
 export interface ConnectionSettings {
   readonly endpoints: readonly string[];
-  /** `undefined`: plain text. */
+  /** Undefined for plaintext. */
   readonly tls: ClientTls | undefined;
-  /** Sent with every call. */
   readonly token: TokenSource | undefined;
   /** Finds a cluster in the clusters file that has TLS settings for this endpoint. */
   readonly secureClusterAt: (endpoint: string) => Promise<string | undefined>;
 }
 
-/** One cluster of the file. Paths in it begin at the folder of the file. */
+/** An entry of the clusters file. Its paths are relative to the file's directory. */
 interface NamedCluster {
   readonly endpoints?: readonly string[];
   readonly ca?: string;
@@ -44,23 +42,22 @@ interface NamedCluster {
 }
 
 interface ClustersFile {
-  /** The cluster of commands that name none. */
   readonly default?: string;
   readonly clusters: Readonly<Record<string, NamedCluster>>;
 }
 
 const fileNames = ['ca', 'cert', 'key'] as const;
-/** Stands for the authorities that this machine trusts, for nodes with public certificates. */
+/** Selects the system trust store, for nodes with publicly signed certificates. */
 const systemAuthorities = 'system';
 
-/** The settings of a command. Throws UsageError when a file cannot be used. */
+/** Throws UsageError if a file is missing or invalid. */
 export async function connectionSettings(
   flags: TargetFlags,
   environment: Terminal['environment'],
 ): Promise<ConnectionSettings> {
   const said = (name: string): string | undefined => environment[name] || undefined;
   const named = flags.cluster ?? said('KINDRED_CLUSTER');
-  // A cluster that the command line names is not mixed with another one of the environment.
+  // With --cluster, ignore the environment, which may describe a different cluster.
   const usesEnvironment = flags.cluster === undefined;
   const endpoint = usesEnvironment ? said('KINDRED_ENDPOINT') : undefined;
   const files = Object.fromEntries(
@@ -70,7 +67,7 @@ export async function connectionSettings(
     ]),
   ) as Pick<TargetFlags, (typeof fileNames)[number]>;
   const token = flags.token ?? (usesEnvironment ? said('KINDRED_TOKEN') : undefined);
-  // A token says who calls, and not where the cluster is.
+  // A token identifies the caller rather than the cluster, so it doesn't disable the default cluster.
   const saysNothing =
     flags.endpoint.length === 0 &&
     endpoint === undefined &&
@@ -98,18 +95,17 @@ async function secureClusterAt(
   )?.[0];
 }
 
-/** The cluster of this name, or the default one. */
+/** Returns the named cluster, or the default cluster if `name` is undefined. */
 async function namedCluster(
   name: string | undefined,
   environment: Terminal['environment'],
 ): Promise<NamedCluster | undefined> {
   const path = clustersPath(environment);
   if (!existsSync(path)) {
-    if (name !== undefined)
-      throw new UsageError(`there is no cluster "${name}", because there is no file ${path}`);
+    if (name !== undefined) throw new UsageError(`unknown cluster "${name}": ${path} does not exist`);
     if (!environment['KINDRED_CLUSTERS']) return undefined;
     throw new UsageError(
-      `KINDRED_CLUSTERS names ${path}, which does not exist; correct or unset the variable`,
+      `KINDRED_CLUSTERS is set to ${path}, which does not exist; correct or unset the variable`,
     );
   }
   const { clusters, default: usual } = await readClusters(path);
@@ -118,7 +114,7 @@ async function namedCluster(
   const cluster = Object.hasOwn(clusters, chosen) ? clusters[chosen] : undefined;
   if (cluster === undefined) {
     throw new UsageError(
-      `${path} has no cluster "${chosen}", but ${Object.keys(clusters).join(', ') || 'none'}`,
+      `${path} has no cluster "${chosen}"; defined clusters: ${Object.keys(clusters).join(', ') || 'none'}`,
     );
   }
   const own = fileNames.flatMap((file) => {
@@ -139,7 +135,7 @@ function clustersPath(environment: Terminal['environment']): string {
 }
 
 async function readClusters(path: string): Promise<ClustersFile> {
-  // Loaded only for this, because most commands have no such file.
+  // Loaded on demand, because most users have no clusters file.
   const [{ parse }, z, { invisibleCause }] = await Promise.all([
     import('yaml'),
     import('zod'),
@@ -183,7 +179,9 @@ async function readClusters(path: string): Promise<ClustersFile> {
 function readTls({ ca, cert, key }: NamedCluster): ClientTls | undefined {
   if (ca === undefined && cert === undefined && key === undefined) return undefined;
   if ((cert === undefined) !== (key === undefined)) {
-    throw new UsageError('--cert and --key go together: the certificate of this client, and its private key');
+    throw new UsageError(
+      '--cert and --key must be used together: specify the client certificate and its private key',
+    );
   }
   const authorities =
     ca === undefined || ca === systemAuthorities ? undefined : readCertificates(ca, '--ca').text;

@@ -50,7 +50,7 @@ test.each(pemVariants)('PEM files are read: %s', async (_, save) => {
   expect(await put(flags)).toMatchObject({ code: 0, err: '' });
 });
 
-test('a client key that cannot be used is named', async () => {
+test('reports an invalid client key', async () => {
   const withKey = (key: string | Buffer): Promise<CommandResult> =>
     put(['--cert', file('alice.crt', alice.certificate), '--key', file('some.key', key)]);
   const format = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' } as const;
@@ -82,7 +82,7 @@ test('a stream checks the certificate against the IP address', async () => {
     '--ca',
     file('ca', authority.certificate),
   ]);
-  expect(result.err).toContain('is for localhost, and not for 127.0.0.1');
+  expect(result.err).toContain('is for localhost, not for 127.0.0.1');
 });
 
 // SSL_CERT_FILE selects the trust store only on Linux, and Node reads it once per process.
@@ -108,7 +108,7 @@ test('a huge file is rejected by its size', async () => {
   }
 });
 
-test('a token file may be UTF-16, and mistakes are named', () => {
+test('reads a UTF-16 token file, and reports invalid contents', () => {
   expect(tokenSource(`@${file('token', Buffer.from('\ufeffabc\r\n', 'utf16le'))}`)()).toBe('abc');
   expect(() => tokenSource(`@${file('token', 'abc\ndef\n')}`)).toThrow('contains several lines');
   expect(() => tokenSource(`@${file('token', '\n')}`)).toThrow('token is empty');
@@ -145,7 +145,7 @@ test('a watch resumes with a rotated token, and ends if there is no new one', as
   expect(result).toMatchObject({ code: 1, err: expect.stringContaining('the token has expired') });
 });
 
-test('a clusters file may be UTF-16, and mistakes are named', async () => {
+test('reads a UTF-16 clusters file, and reports invalid contents', async () => {
   const ca = file('ca', authority.certificate);
   const text = `default: dev\nclusters:\n  dev:\n    endpoints: [${port.address}]\n    ca: ${ca}\n`;
   const using = (path: string): Promise<CommandResult> =>
@@ -155,7 +155,7 @@ test('a clusters file may be UTF-16, and mistakes are named', async () => {
     usageError(/c\.yaml:1: .*U\+00A0/),
   );
   expect(await using(join(scratch.folder, 'typo.yaml'))).toMatchObject(
-    usageError(/KINDRED_CLUSTERS names .*typo\.yaml, which does not exist/),
+    usageError(/KINDRED_CLUSTERS is set to .*typo\.yaml, which does not exist/),
   );
   expect(await using(file('c.yaml', ''))).toMatchObject(usageError(/c\.yaml is empty/));
   const plain = await put(['-e', port.address], { KINDRED_CLUSTERS: file('c.yaml', text) });

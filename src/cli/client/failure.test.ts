@@ -13,7 +13,7 @@ import {
 
 const { node, run } = useScriptedNode();
 
-test('a definite failure tells that nothing was written, why, and what to do', async () => {
+test('a definite failure reports that nothing was written, the cause, and advice', async () => {
   node.failure = failureOf(Code.UNAVAILABLE, '1 is up: accept a weaker level', {
     reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
     writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
@@ -24,13 +24,13 @@ test('a definite failure tells that nothing was written, why, and what to do', a
   const result = await run(['put', 'k', 'v']);
   expect(result.code).toBe(1);
   expect(result.err).toContain('1 is up: accept a weaker level [UNAVAILABLE, NOT_ENOUGH_REPLICAS');
-  expect(result.err).toContain('2 needed, 1 up');
+  expect(result.err).toContain('2 required, 1 up');
   expect(result.err).toContain('NOT APPLIED');
   expect(result.err).toContain('--level one');
 });
 
-test('an unknown outcome is exit code 3, with the request id that makes a retry safe', async () => {
-  node.failure = failureOf(Code.DEADLINE_EXCEEDED, '1 of 2 answered in time', {
+test('an unknown outcome exits with code 3 and prints the request ID for a safe retry', async () => {
+  node.failure = failureOf(Code.DEADLINE_EXCEEDED, '1 of 2 responded in time', {
     reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
     writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
     required: 2,
@@ -61,7 +61,7 @@ test.each([
   [Code.ABORTED, ErrorReason.ERROR_REASON_STORAGE_FAILED],
   [Code.ABORTED, ErrorReason.ERROR_REASON_DISK_FULL],
   [Code.UNAVAILABLE, ErrorReason.ERROR_REASON_NODE_DRAINING],
-])('whatever made the outcome unknown (%i, %i), the request id is told', async (code, reason) => {
+])('prints the request ID for any unknown outcome (%i, %i)', async (code, reason) => {
   node.failure = failureOf(code, 'it failed', { reason, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN });
   const result = await run(['put', 'k', 'v']);
   const id = Buffer.from(node.asked.puts[0]?.options?.requestId ?? []).toString('hex');
@@ -69,7 +69,7 @@ test.each([
   expect(result.err).toContain(`--request-id ${id}`);
 });
 
-test('failures name what is on the command line, not the fields of requests', async () => {
+test('errors use option names instead of request field names', async () => {
   const detail = { reason: ErrorReason.ERROR_REASON_INVALID_REQUEST, field: 'options.replicas' };
   node.failure = failureOf(Code.INVALID_ARGUMENT, 'options.replicas: must be 1 to 3', detail);
   const { err } = await run(['get', 'k', '--replicas', '9']);
@@ -82,7 +82,7 @@ test('failures name what is on the command line, not the fields of requests', as
   expect(unknown.err).toContain('kindred buckets');
 });
 
-test('a port that is no client port is called so', async () => {
+test('detects a port that is not a client port', async () => {
   const http = createHttpServer().listen(0, '127.0.0.1');
   await once(http, 'listening');
   try {
@@ -103,7 +103,7 @@ test('a port that is no client port is called so', async () => {
   expect((await run(['put', 'k', 'v'])).err).toContain(`${node.endpoint} is not a client port`);
 });
 
-test('a failure without a detail is not called "not applied" unless nothing can have been sent', async () => {
+test('a failure without a detail is "not applied" only if nothing was sent', async () => {
   node.failure = () => {
     throw new ServerError(Code.UNAVAILABLE, 'proxy lost its upstream');
   };
@@ -116,14 +116,14 @@ test('a failure without a detail is not called "not applied" unless nothing can 
   expect(rejected.err).toContain('is a node running at 127.0.0.1:1?');
 });
 
-test('a call that went through a proxy says so, and how to go without', async () => {
+test('a failure through a proxy names the proxy and explains how to bypass it', async () => {
   vi.stubEnv('http_proxy', 'http://127.0.0.1:1');
   vi.stubEnv('no_proxy', '');
   try {
     const { code, err } = await run(['get', 'k', '-e', '127.0.0.1:2']);
     expect(code).toBe(1);
-    expect(err).toContain('(through the proxy 127.0.0.1:1 of $http_proxy)');
-    expect(err).toContain('what to do: the call went through the HTTP proxy of $http_proxy.');
+    expect(err).toContain('(through the proxy 127.0.0.1:1 from $http_proxy)');
+    expect(err).toContain('what to do: the call went through the HTTP proxy from $http_proxy.');
     expect(err).toContain('export no_proxy=127.0.0.1\n');
     vi.stubEnv('no_proxy', 'example.com,127.0.0.1');
     expect((await run(['get', 'k', '-e', '127.0.0.1:2'])).err).toContain('is a node running at 127.0.0.1:2?');
@@ -136,7 +136,7 @@ test('suggested commands reach the same key', async () => {
   const reason = ErrorReason.ERROR_REASON_CONFLICT;
   node.failure = failureOf(Code.ABORTED, 'two versions', { reason });
   const { err } = await run(['get', "ann's cart", '--bucket', 'carts', '--on-conflict', 'fail']);
-  expect(err).toContain(`merge the versions: kindred resolve 'ann'\\''s cart' --bucket carts\n`);
+  expect(err).toContain(`resolve the siblings: kindred resolve 'ann'\\''s cart' --bucket carts\n`);
 });
 
 test('a node without the method is reported as an earlier release', async () => {
@@ -159,7 +159,7 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
   ],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'accept a weaker level', { alive: 0 }, /and start them$/],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
-  ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^see which nodes are down/],
+  ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
   ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
   ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],
   ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
@@ -181,7 +181,7 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
     { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
     /^read the key.*kindred get k --bucket b$/,
   ],
-])('the advice for %s can work (%i %s %j)', async (name, code, message, detail, expected) => {
+])('gives applicable advice for %s (%i %s %j)', async (name, code, message, detail, expected) => {
   const reason = errorReasonFromJSON(`ERROR_REASON_${name}`);
   node.failure = failureOf(code, message, {
     reason,

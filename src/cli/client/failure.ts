@@ -1,6 +1,6 @@
 /**
- * Failures of calls: what the server said in `grpc-status-details-bin`, or what can be concluded when it said nothing.
- * One rule above all: a write is called NOT APPLIED only when that is certain.
+ * Interprets failed calls, using the server's `grpc-status-details-bin` if there is one. A write is reported as NOT APPLIED only
+ * when that is certain.
  */
 
 import { Status } from '../../gen/google/rpc/status.ts';
@@ -12,20 +12,19 @@ import { durationMsOf } from '../output/duration-text.ts';
 import { RESPONSE_BYTES_MAX } from './call-response.ts';
 import type { CallError } from './node-connection.ts';
 
-/** What is known about the write that a failed call asked for. */
 export type Outcome = 'not-a-write' | 'not-applied' | 'unknown';
 
-/** A call that failed. The fields are those of the JSON answer `{"error": ...}`, which is documented and stable. */
+/** The fields match the JSON output `{"error": ...}`, which is documented and stable. */
 export class CallFailure extends Error {
   override readonly name = 'CallFailure';
-  /** Name of the gRPC code: `UNAVAILABLE`. */
+  /** The name of the gRPC code, such as `UNAVAILABLE`. */
   readonly code: string;
-  /** Name of the ErrorReason without its prefix; `CONNECTION` when no server answered, `` when it gave none. */
+  /** The ErrorReason without its prefix. It is `CONNECTION` if no server responded, and empty if the server gave no reason. */
   readonly reason: string;
   readonly outcome: Outcome;
   readonly endpoint: string;
   readonly detail: ErrorDetail | undefined;
-  /** The environment variable whose HTTP proxy carried the call. Undefined when a node answered, or there was no proxy. */
+  /** The environment variable of the HTTP proxy that carried the call. Undefined if a node responded or there was no proxy. */
   readonly proxyVariable: string | undefined;
   /** The node rejected the token, but the token file has been rotated since the call began. */
   hasNewToken = false;
@@ -51,18 +50,18 @@ export class CallFailure extends Error {
     this.proxyVariable = fields.proxyVariable;
   }
 
-  /** The same failure, of a write that an earlier attempt may have carried out. */
+  /** Returns this failure with an unknown outcome, for a write that an earlier attempt may have applied. */
   afterUnknown(): CallFailure {
     if (this.outcome !== 'not-applied') return this;
     return new CallFailure({ ...this, message: this.message, outcome: 'unknown' }, { cause: this });
   }
 
-  /** Whether another attempt may do better: no server responded, this one is going away, or there is a new token to send. */
+  /** True if another attempt may succeed: no server responded, the node is draining, or there is a new token to send. */
   get isOfThisEndpoint(): boolean {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }
 
-  /** Whether no connection will come about before somebody changes a certificate, a clock or the settings. */
+  /** True if connecting can't succeed until the user fixes a certificate, a clock or the settings. */
   get isMistake(): boolean {
     return (
       this.reason === 'CONNECTION' &&
@@ -75,7 +74,6 @@ export class CallFailure extends Error {
     return durationMsOf(this.detail?.retryAfter);
   }
 
-  /** The exit code that tells this failure. */
   get exitCode(): number {
     if (this.outcome === 'unknown') return CLIENT_EXIT.unknown;
     return this.reason === 'CONFLICT' ? CLIENT_EXIT.conflict : CLIENT_EXIT.failed;
@@ -84,7 +82,6 @@ export class CallFailure extends Error {
 
 const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
-/** What a failed unary call means. */
 export function callFailure(
   error: CallError,
   call: { readonly endpoint: string; readonly writes: boolean },
@@ -92,14 +89,14 @@ export function callFailure(
   const { code, message, proxy } = error;
   const detail = detailOf(error.status);
   if (detail !== undefined) return detailed(message, code, detail, call.endpoint, error);
-  // gRPC refused the message before the node saw it. The same words with our own limit are about an answer.
+  // gRPC rejected the request before the node saw it. If the message names our own limit, it refers to the response instead.
   const tooLarge =
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&
     !message.includes(` vs ${RESPONSE_BYTES_MAX})`);
-  // No detail: not our server, or no server at all. Only what was certainly not sent is certainly not applied.
+  // Without a detail, no Kindred node produced the error. Report "not applied" only if the request can't have been executed.
   const notApplied = !error.sent || tooLarge || code === 'INVALID_ARGUMENT' || code === 'UNIMPLEMENTED';
-  const through = proxy === undefined ? '' : ` (through the proxy ${proxy.address} of $${proxy.variable})`;
+  const through = proxy === undefined ? '' : ` (through the proxy ${proxy.address} from $${proxy.variable})`;
   return new CallFailure(
     {
       message: `${connectionText(message)}${through}`,
@@ -113,7 +110,6 @@ export function callFailure(
   );
 }
 
-/** What a failed item of a pipeline means. */
 export function itemFailure(status: ItemStatus, endpoint: string): CallFailure {
   return detailed(status.message, codeText(status.code), status.detail ?? ErrorDetail.create(), endpoint);
 }
@@ -144,7 +140,7 @@ function detailOf(bytes: Uint8Array | undefined): ErrorDetail | undefined {
     const packed = Status.decode(bytes).details.find((detail) => detail.typeUrl === ERROR_DETAIL_TYPE);
     return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
   } catch {
-    // A damaged detail is as good as none: the code alone then decides, and it claims less.
+    // Without the detail, the code alone decides the outcome, which is the conservative choice.
     return undefined;
   }
 }

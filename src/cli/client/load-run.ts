@@ -1,4 +1,4 @@
-/** A quick load against a running cluster: a fixed number of operations in flight, for a fixed time, measured at the client. */
+/** Generates load with a fixed number of operations in flight for a fixed time, and measures it at the client. */
 
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
@@ -16,22 +16,20 @@ import { Key, type ReadOptions, Value, type WriteOptions } from '../../gen/kindr
 import type { ClusterClient } from './client.ts';
 import { CallFailure, itemFailure } from './failure.ts';
 
-/** What to send. */
 export interface LoadPlan {
   readonly operation: 'put' | 'get';
   readonly durationMs: number;
-  /** Operations in flight, over all endpoints together. */
+  /** The total number of operations in flight across all endpoints. */
   readonly concurrency: number;
   readonly keys: number;
   readonly valueBytes: number;
   readonly bucket: string;
   readonly readOptions: ReadOptions;
   readonly writeOptions: WriteOptions;
-  /** Through one Pipeline stream per endpoint instead of one call per operation. */
+  /** True to use one Pipeline stream per endpoint instead of one call per operation. */
   readonly pipeline: boolean;
 }
 
-/** The measured speed, and what failed. */
 export interface LoadResult {
   readonly operation: 'put' | 'get';
   readonly operations: number;
@@ -43,7 +41,7 @@ export interface LoadResult {
     readonly p999: number;
     readonly max: number;
   };
-  /** By code and reason: `UNAVAILABLE NOT_ENOUGH_REPLICAS`. */
+  /** Counts by code and reason, such as `UNAVAILABLE NOT_ENOUGH_REPLICAS`. */
   readonly failures: Readonly<Record<string, number>>;
 }
 
@@ -61,16 +59,16 @@ export class LatencyHistogram {
     return this.#micros.count;
   }
 
-  /** The latency that `fraction` of all did not exceed; 0 without any. */
+  /** Returns 0 if the histogram is empty. */
   quantileMs(fraction: number): number {
     return Math.min(this.#micros.percentile(fraction * 100) / 1000, this.maxMs);
   }
 }
 
-/** How long the run waits for answers after the last operation was sent. */
+/** How long to wait for responses after the last operation was sent. */
 const TAIL_MS = 15_000;
 
-/** Sends the load and measures. Rejects with CallFailure only when not one operation succeeded. */
+/** Throws CallFailure only if no operation succeeded. */
 export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<LoadResult> {
   const latencies = new LatencyHistogram();
   const failures = new Map<string, number>();
@@ -114,10 +112,10 @@ interface LoadRun {
   readonly endsAt: number;
 }
 
-/** Pause after a failure, so that a cluster that refuses requests does not get a million of them. */
+/** The pause after a failure, which avoids flooding a cluster that rejects requests. */
 const REST_MS = 10;
 
-/** Sends one call after the other, each to a random endpoint. */
+/** Sends calls sequentially, each to a random endpoint. */
 async function unaryLoad(
   { plan, latencies, onFailure, endsAt }: LoadRun,
   client: ClusterClient,
@@ -139,7 +137,7 @@ async function unaryLoad(
   }
 }
 
-/** Keeps `inFlight` operations on their way on one stream. Each message carries as many as were answered since the last one. */
+/** Keeps `inFlight` operations in flight on one stream. Each message replaces the operations that completed since the last one. */
 async function pipelineLoad(
   run: LoadRun,
   client: ClusterClient,

@@ -28,7 +28,7 @@ async function listening(server: Server | Http2Server): Promise<string> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-/** A connection to a server that does `answer` with each call. */
+/** Connects to a server that handles each call with the given callback. */
 async function connectionTo(
   response: (stream: ServerHttp2Stream, session: ServerHttp2Session) => void,
   timeoutMs = 5_000,
@@ -68,7 +68,7 @@ async function failureOf(call: Promise<unknown>): Promise<CallError> {
 
 const hello = Buffer.from('hello');
 
-test('calls share a connection, and the next one connects again after it has ended', async () => {
+test('calls share a connection, and reconnect after it closes', async () => {
   const sessions = new Set<ServerHttp2Session>();
   const { connection } = await connectionTo((stream, session) => {
     sessions.add(session);
@@ -84,16 +84,16 @@ test('calls share a connection, and the next one connects again after it has end
   expect(sessions.size).toBe(2);
 });
 
-test('a connection that breaks during a call may have brought the request', async () => {
+test('a request counts as sent if the connection breaks during the call', async () => {
   const { connection } = await connectionTo((_stream, session) => session.socket.destroy());
   expect(await failureOf(connection.call('/s/m', hello))).toMatchObject({ code: 'UNAVAILABLE', sent: true });
 });
 
-test('a server that ends the connection at once has certainly not got the request', async () => {
+test('a request counts as not sent if the server closes the connection immediately', async () => {
   const server = createServer();
   server.on('session', (session) => session.close());
   const error = await failureOf(connection(await listening(server)).call('/s/m', hello));
-  expect(error).toMatchObject({ message: 'the server takes no more calls', sent: false });
+  expect(error).toMatchObject({ message: 'the server is not accepting new calls', sent: false });
 });
 
 test.each([
@@ -109,7 +109,7 @@ test.each([
   expect(await failureOf(connection.call('/s/m', hello))).toMatchObject({ code, message });
 });
 
-test('a stream that is reset, an answer that is cut, and one that is too long are failures', async () => {
+test('fails on a reset stream, a truncated response and an oversized response', async () => {
   const reset = await connectionTo((stream) => stream.close(11));
   expect((await failureOf(reset.connection.call('/s/m', hello))).code).toBe('RESOURCE_EXHAUSTED');
   const cut = await connectionTo((stream) => {
@@ -124,11 +124,11 @@ test('a stream that is reset, an answer that is cut, and one that is too long ar
   expect(message).toBe('Received message larger than max (17825792 vs 16777216)');
 });
 
-test('a server that never answers is given up, and is told', async () => {
+test('times out and cancels the call if the server never responds', async () => {
   const cancelled = Promise.withResolvers<void>();
   const { connection } = await connectionTo((stream) => stream.once('close', () => cancelled.resolve()), 20);
   const error = await failureOf(connection.call('/s/m', hello));
-  expect(error).toMatchObject({ code: 'DEADLINE_EXCEEDED', message: 'no answer within 20 ms', sent: true });
+  expect(error).toMatchObject({ code: 'DEADLINE_EXCEEDED', message: 'no response within 20 ms', sent: true });
   await cancelled.promise;
 });
 
@@ -160,7 +160,7 @@ test('a stream on which the server falls silent fails, and the next call connect
     for await (const message of connection.stream('/s/m', Readable.from([hello]), ends))
       messages.push(message);
   };
-  const silent = { code: 'UNAVAILABLE', message: 'the server has said nothing for 50 ms' };
+  const silent = { code: 'UNAVAILABLE', message: 'the server sent nothing for 50 ms' };
   expect(await failureOf(follow())).toMatchObject(silent);
   expect(messages).toEqual([hello]);
   const sessionsAfterAnother = async (): Promise<number> => {
@@ -170,7 +170,7 @@ test('a stream on which the server falls silent fails, and the next call connect
   await expect.poll(sessionsAfterAnother).toBe(2);
 });
 
-test('what accepts connections and says nothing has certainly not got the request', async () => {
+test('a request counts as not sent if the server accepts the connection but stays silent', async () => {
   const endpoint = await listening(createTcpServer((socket) => socket.on('error', () => {}).resume()));
   const error = await failureOf(connection(endpoint, 20).call('/s/m', hello));
   expect(error).toMatchObject({ code: 'UNAVAILABLE', message: 'connect timed out', sent: false });
@@ -193,7 +193,7 @@ test('calls go through the proxy of the environment', async () => {
   expect(asked).toEqual([endpoint]);
 });
 
-test('a token does not leave this machine in plain text', async () => {
+test('never sends a token to another machine in plaintext', async () => {
   const tokens: (string | undefined)[] = [];
   const server = createServer();
   server.on('stream', (stream, { authorization }) => {
@@ -202,13 +202,11 @@ test('a token does not leave this machine in plain text', async () => {
   });
   const endpoint = await listening(server);
   const { port } = server.address() as AddressInfo;
-  // It leads to this server as well, but does not look like it.
+  // This address reaches the same server, but isn't a loopback address.
   const elsewhere = `0.0.0.0:${port}`;
   const rejected = {
     code: 'UNAUTHENTICATED',
-    message: expect.stringMatching(
-      /^others could read the token on its way to 0\.0\.0\.0:\d+: connect with TLS/,
-    ),
+    message: expect.stringMatching(/^cannot send the token to 0\.0\.0\.0:\d+ unencrypted: connect with TLS/),
     sent: false,
   };
   expect(await failureOf(connection(elsewhere, 5_000, 'secret').call('/s/m', hello))).toMatchObject(rejected);
@@ -221,7 +219,7 @@ test('a token does not leave this machine in plain text', async () => {
   expect(tokens).toEqual(['Bearer secret', 'Bearer secret', undefined]);
 });
 
-test('a call whose time was over before it was sent ends at once', async () => {
+test('a call fails immediately if its deadline passed before it was sent', async () => {
   const server = createServer();
   const session = connectHttp2(`http://${await listening(server)}`);
   cleanups.push(() => session.destroy());

@@ -1,6 +1,6 @@
 /**
- * gRPC calls on one connection to a node. It stands on node:http2, because grpc-js takes longer to load than all the rest of a
- * `kindred get` (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
+ * A minimal gRPC client on node:http2, because grpc-js takes longer to load than the rest of a `kindred get` takes to run
+ * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
  */
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
@@ -13,14 +13,12 @@ import { type HttpProxy, proxyOf } from './proxy.ts';
 import { type ClientTls, secureFailureText, secureSocket } from './secure-socket.ts';
 import type { TokenSource } from './token-source.ts';
 
-/** A call that ended without an answer. */
 export class CallError extends Error implements CallEnd {
   override readonly name = 'CallError';
   readonly code: string;
   readonly status: Uint8Array | undefined;
-  /** Whether the node can have looked at the request. */
+  /** True if the node may have processed the request. */
   readonly sent: boolean;
-  /** What the call went through. */
   readonly proxy: HttpProxy | undefined;
 
   constructor(
@@ -35,10 +33,10 @@ export class CallError extends Error implements CallEnd {
   }
 }
 
-/** HTTP/2's own 64 KiB would let an answer from far away bring no more in a round trip. */
+/** HTTP/2's default window of 64 KiB per round trip would slow down large responses from distant nodes. */
 const windowBytes = 4 * 1024 * 1024;
 const connectMsMax = 20_000;
-/** How much longer than the deadline the client waits for the server's word on it. */
+/** How long after the deadline the client waits for the server's own timeout error. */
 const responseGraceMs = 250;
 
 export interface ConnectionOptions {
@@ -46,12 +44,12 @@ export interface ConnectionOptions {
   readonly timeoutMs: number;
   /** The interval of pings, each of which must be acknowledged before the next one. Default: no pings. */
   readonly keepaliveMs?: number | undefined;
-  /** Default: plain text. */
+  /** Default: plaintext. */
   readonly tls?: ClientTls | undefined;
   readonly token?: TokenSource | undefined;
 }
 
-/** Connects with the first call, and again with the next one after the connection has ended. */
+/** Connects on the first call, and reconnects on the next call after the connection ends. */
 export class NodeConnection {
   readonly #endpoint: string;
   readonly #options: ConnectionOptions;
@@ -65,15 +63,15 @@ export class NodeConnection {
     this.#options = options;
   }
 
-  /** Sends `request` to the method at `path`, and returns the bytes of the answer. Throws CallError. */
+  /** Calls a unary method, and returns the encoded response. Throws CallError. */
   async call(path: string, request: Uint8Array): Promise<Uint8Array> {
     const { timeoutMs } = this.#options;
-    // The server gives up a little before this, and says what it knows. The signal is for a server that does not.
+    // The server normally times out first, with a more detailed error. This signal covers a server that doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     this.#session ??= this.#connect();
     const stream = this.#open(await this.#session, path, { 'grpc-timeout': `${timeoutMs}m` });
     stream.end(frameMessage(request));
-    const response = await receiveResponse(stream, giveUp, `no answer within ${timeoutMs} ms`);
+    const response = await receiveResponse(stream, giveUp, `no response within ${timeoutMs} ms`);
     if (response instanceof Uint8Array) return response;
     throw this.#errorOf(response);
   }
@@ -127,7 +125,7 @@ export class NodeConnection {
       // The server has just ended the connection, as a draining node does.
       throw this.#errorOf({
         code: 'UNAVAILABLE',
-        message: 'the server takes no more calls',
+        message: 'the server is not accepting new calls',
         isRejected: true,
       });
     }
@@ -145,7 +143,7 @@ export class NodeConnection {
     if (this.#socket?.connecting === true) this.#socket.destroy();
   }
 
-  /** Waits for the server's first word, so that no request goes to what does not speak HTTP/2. */
+  /** Waits for the server's SETTINGS frame, so that no request is sent to a port that doesn't speak HTTP/2. */
   async #connect(): Promise<ClientHttp2Session> {
     const { tls, token, timeoutMs, keepaliveMs } = this.#options;
     const forget = (): void => {
@@ -155,14 +153,14 @@ export class NodeConnection {
       this.#proxy = await proxyOf(this.#endpoint);
       const address = this.#proxy?.address ?? this.#endpoint;
       if (token !== undefined && tls === undefined && !isLoopback(hostAndPort(address).host)) {
-        const message = `others could read the token on its way to ${address}: connect with TLS (--ca ca.crt, or --ca system)`;
+        const message = `cannot send the token to ${address} unencrypted: connect with TLS (--ca ca.crt, or --ca system)`;
         throw this.#errorOf({ code: 'UNAUTHENTICATED', message, isRejected: true });
       }
       const socket = (await this.#proxy?.connect()) ?? directSocket(this.#endpoint);
       this.#socket = socket;
       const session = connectHttp2(`${tls === undefined ? 'http' : 'https'}://${this.#endpoint}`, {
         createConnection: () => (tls === undefined ? socket : secureSocket(socket, this.#endpoint, tls)),
-        // The commands bound what is under way.
+        // Each command limits its own data in flight.
         maxSessionMemory: Number.MAX_SAFE_INTEGER,
         settings: { enablePush: false, initialWindowSize: windowBytes },
       });
@@ -221,7 +219,7 @@ function firstSettings(session: ClientHttp2Session, socket: Socket, timeoutMs: n
       session.destroy();
       socket.destroy();
     }, timeoutMs);
-    // Stays for as long as the session lives: its streams tell what a later error did to them.
+    // This listener stays for the session's lifetime. Later errors are reported by the affected streams.
     session.on('error', reject);
     session.once('close', () => reject(new Error('Connection dropped')));
     session.once('remoteSettings', () => resolve());

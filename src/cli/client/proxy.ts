@@ -1,24 +1,26 @@
-/** The HTTP proxy that carries calls. gRPC takes one from the environment, which people who set it for browsers forget. */
+/**
+ * HTTP proxy support. Like other gRPC clients, the CLI uses proxy variables, which users may have set only with browsers in mind.
+ */
 
 import type { Socket } from 'node:net';
 
-/** The variables that gRPC reads, in its order. */
+/** The variables that gRPC reads, in order of precedence. */
 const PROXY_VARIABLES = ['grpc_proxy', 'https_proxy', 'http_proxy'] as const;
 
 export interface HttpProxy {
-  /** The environment variable that names it. */
+  /** The environment variable that configured the proxy. */
   readonly variable: string;
   /** `host:port`. */
   readonly address: string;
-  /** Connects to the endpoint through it. */
+  /** Opens a tunnel to the endpoint. */
   connect(): Promise<Socket>;
 }
 
-/** The proxy that carries calls to `endpoint`. Undefined when they go directly. */
+/** Returns undefined if calls to `endpoint` don't use a proxy. */
 export async function proxyOf(endpoint: string): Promise<HttpProxy | undefined> {
   const variable = PROXY_VARIABLES.find((name) => process.env[name]);
   if (variable === undefined) return undefined;
-  // gRPC's own functions, so that no_proxy means the same as for other clients. Loaded only here, because they bring much along.
+  // Use gRPC's own functions so that no_proxy works as in other clients. They are slow to load, so load them on demand.
   const { getProxiedConnection, mapProxyName } = await import('@grpc/grpc-js/build/src/http_proxy.js');
   const { target, extraOptions } = mapProxyName({ scheme: 'dns', path: endpoint }, {});
   const address = target.path;
@@ -30,7 +32,7 @@ export async function proxyOf(endpoint: string): Promise<HttpProxy | undefined> 
       const { hostname, port } = new URL(`tcp://${address}`);
       const host = hostname.replace(/^\[|\]$/g, '');
       const socket = await getProxiedConnection({ host, port: Number(port) }, extraOptions).catch(() => null);
-      if (socket === null) throw new Error('the proxy did not connect');
+      if (socket === null) throw new Error('cannot connect through the proxy');
       return socket;
     },
   };

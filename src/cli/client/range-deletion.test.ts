@@ -14,14 +14,14 @@ import { deleteRange, type RangeDeletionFlags } from './range-deletion.ts';
 
 const { run } = useScriptedNode();
 
-test('delete without KEY needs a range, and KEY allows none', async () => {
+test('delete requires either KEY or a range, but not both', async () => {
   expect(await run(['delete'])).toMatchObject({ code: 2, err: expect.stringContaining('--whole-bucket') });
   expect(await run(['delete', 'k', '--prefix', 'k'])).toMatchObject({ code: 2 });
   const wrong = await run(['delete', '--prefix', 'k', '--written-before', 'yesterday']);
   expect(wrong.err).toContain('must be a time');
 });
 
-test('without KEY, nothing that was meant for one key deletes many', async () => {
+test('a missing KEY never turns a single-key delete into a range deletion', async () => {
   const rejected = async (...args: string[]): Promise<string> => {
     const { code, err } = await run(['delete', ...args]);
     expect(code).toBe(2);
@@ -39,11 +39,13 @@ test('without KEY, nothing that was meant for one key deletes many', async () =>
     ['--level', 'all'],
   ];
   for (const [name = '', value = ''] of options)
-    expect(await rejected('--prefix', 'k', name, value)).toContain(`${name} is for one key`);
-  expect(await rejected('k', '--written-before', '2026-01-31T12:00:00Z')).toContain('choose one');
+    expect(await rejected('--prefix', 'k', name, value)).toContain(`${name} applies to a single key`);
+  expect(await rejected('k', '--written-before', '2026-01-31T12:00:00Z')).toContain(
+    'cannot be used together',
+  );
 });
 
-test('what goes on with an interrupted dry run is a dry run', async () => {
+test('the command that resumes an interrupted dry run is also a dry run', async () => {
   const ended = {
     id: 'delete-1',
     startedAt: { seconds: 1, nanos: 0 },
@@ -68,7 +70,7 @@ test('what goes on with an interrupted dry run is a dry run', async () => {
   expect(await goesOn({})).toContain('--whole-group --written-before 1970-01-01T00:00:01.000000Z\n');
 });
 
-test('when the answer to the start of a deletion is lost, no other node begins a second one', async () => {
+test('does not start a second deletion on another node if the response is lost', async () => {
   const { startDelete } = OperationServiceDefinition.methods;
   const server = createServer();
   let begun = 0;
@@ -91,7 +93,7 @@ test('when the answer to the start of a deletion is lost, no other node begins a
   }
 });
 
-test('delete --prefix tells how many keys have gone, and what it leaves', async () => {
+test('delete --prefix reports the deleted and the remaining keys', async () => {
   const cluster = await startLocalNodes(1);
   try {
     const { clients, address } = cluster.nodes[0] as (typeof cluster.nodes)[0];

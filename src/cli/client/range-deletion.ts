@@ -1,4 +1,4 @@
-/** `kindred delete` without a KEY: has a node delete all keys of a range, and shows how far it is. */
+/** `kindred delete` without a KEY: starts a range deletion on a node and shows its progress. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
@@ -26,13 +26,13 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
 
 const lookMs = 300;
 
-/** Waits for the end. Ctrl-C cancels it. Returns the exit code. Throws CallFailure and UsageError. */
+/** Waits for the deletion, which Ctrl-C cancels, and returns the exit code. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
   const { client, flags } = run;
-  run.whenUnknown = 'run the command again, which is refused while the first deletion is at work';
+  run.whenUnknown = 'run the command again; the node rejects it while the first deletion is still running';
   const request = requestOf(flags);
   let endpoint = '';
-  // Another node would begin a second deletion, which Ctrl-C would cancel without the first.
+  // Failover could start a second deletion, and Ctrl-C would cancel only that one.
   const { operation } = await client.writeOnce((node) => {
     endpoint = node.endpoint;
     return node.call(OperationServiceDefinition, 'startDelete', request);
@@ -56,7 +56,7 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
       run.progress.show(() => `${percentText(fraction)}  ${detail}`);
     }
   } catch (error) {
-    run.note(`Nobody knows how far the deletion has come. To go on: ${goOn()}`);
+    run.note(`The progress of the deletion is unknown. To resume: ${goOn()}`);
     throw error;
   }
   const { keys_seen: seen = 0, keys_deleted: deleted = 0, keys_left: left = 0 } = now.counters;
@@ -64,12 +64,13 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   const startedAt = now.startedAt === undefined ? null : timestampText(now.startedAt);
   const text = flags.dryRun === true ? `${seen} keys would be deleted\n` : `${deleted} keys deleted\n`;
   run.print({ done, seen, deleted, left, startedAt }, text);
-  if (left > 0) run.note(`${left} keys have changed meanwhile, or could not be reached, and are left`);
-  if (!done) run.note(`${now.error?.message ?? 'cancelled'}. To go on: ${goOn()}`);
+  if (left > 0)
+    run.note(`${left} keys were not deleted, because they changed during the deletion or were unreachable`);
+  if (!done) run.note(`${now.error?.message ?? 'canceled'}. To resume: ${goOn()}`);
   return done && left === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** Options of a write that mean nothing for a range. Whoever gives one has meant a key, and its variable was not set. */
+/** Options that apply only to a single key. If one is present, KEY was probably an unset shell variable. */
 const optionsOfOneKey = [
   'level',
   'replicas',
@@ -83,22 +84,24 @@ const optionsOfOneKey = [
   'ifValue',
 ] as const satisfies readonly (keyof RangeDeletionFlags)[];
 
-/** Throws UsageError unless the flags say which keys are meant, and mean no more than they say. */
+/** Throws UsageError unless the flags explicitly select a range. */
 function checkIsRange(flags: RangeDeletionFlags): void {
   const ofOneKey = optionsOfOneKey.find((name) => flags[name] !== undefined);
   if (ofOneKey !== undefined)
-    throw new UsageError(`${optionName(ofOneKey)} is for one key, and KEY is missing`);
+    throw new UsageError(`${optionName(ofOneKey)} applies to a single key, but KEY is missing`);
   const bounds = (['prefix', 'start', 'end'] as const).filter((name) => flags[name] !== undefined);
   const empty = bounds.find((name) => flags[name] === '');
-  if (empty !== undefined) throw new UsageError(`--${empty} is empty: leave it out, or name a range`);
+  if (empty !== undefined) throw new UsageError(`--${empty} is empty: specify a value or omit the option`);
   const { group, wholeGroup, wholeBucket } = flags;
-  if (wholeGroup === true && group === undefined) throw new UsageError('--whole-group needs a --group');
+  if (wholeGroup === true && group === undefined) throw new UsageError('--whole-group requires --group');
   if (bounds.length > 0 || wholeGroup === true) return;
   if (group !== undefined)
-    throw new UsageError('say what to delete of the group: KEY, --prefix, --start, --end or --whole-group');
+    throw new UsageError(
+      'specify which keys of the group to delete: KEY, --prefix, --start, --end or --whole-group',
+    );
   if (wholeBucket !== true)
     throw new UsageError(
-      'say what to delete: KEY, --prefix, --start, --end, --whole-group or --whole-bucket',
+      'specify what to delete: KEY, --prefix, --start, --end, --whole-group or --whole-bucket',
     );
 }
 
@@ -117,7 +120,7 @@ function requestOf(flags: RangeDeletionFlags): StartDeleteRequest {
 function timeOf(text: string): Timestamp {
   const ms = Date.parse(text);
   if (Number.isNaN(ms)) throw new UsageError('--written-before must be a time, such as 2026-01-31T12:00:00Z');
-  // Times on this command line have microseconds, and dates of JavaScript do not.
+  // The CLI prints times with microseconds, but a JavaScript Date has only milliseconds.
   const micros = Number((/\.\d{3}(\d{1,3})/.exec(text)?.[1] ?? '').padEnd(3, '0'));
   return { seconds: Math.floor(ms / 1000), nanos: (ms % 1000) * 1e6 + micros * 1000 };
 }

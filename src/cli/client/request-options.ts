@@ -1,4 +1,4 @@
-/** Options that commands share, and how they become fields of requests. */
+/** Shared command-line options, and their conversion to request fields. */
 
 import { randomBytes } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
@@ -24,13 +24,11 @@ import { ClusterClient } from './client.ts';
 import { connectionSettings, type TargetFlags } from './connection-settings.ts';
 import { CallFailure } from './failure.ts';
 
-/** Options of every command that talks to a cluster. */
 export interface ConnectionFlags extends TargetFlags {
   readonly timeout: string;
   readonly json?: boolean;
 }
 
-/** Options of every command that names a key. */
 export interface KeyFlags extends ConnectionFlags {
   readonly bucket: string;
   readonly group?: string;
@@ -38,27 +36,23 @@ export interface KeyFlags extends ConnectionFlags {
   readonly hex?: boolean;
 }
 
-/** Options of commands that select a range of keys. */
 export interface RangeFlags extends KeyFlags {
   readonly prefix?: string;
   readonly start?: string;
   readonly end?: string;
 }
 
-/** How strong a request is. */
 export interface StrengthFlags {
   readonly level?: string;
   readonly replicas?: number;
 }
 
-/** Options of reads. */
 export interface ReadFlags extends KeyFlags, StrengthFlags {
   readonly minContext?: string;
   readonly fallback?: string;
   readonly onConflict?: string;
 }
 
-/** Options of writes. */
 export interface WriteFlags extends KeyFlags, StrengthFlags {
   readonly context?: string;
   readonly durability?: string;
@@ -66,7 +60,6 @@ export interface WriteFlags extends KeyFlags, StrengthFlags {
   readonly requestId?: string;
 }
 
-/** Names of levels as people write them. */
 export const LEVEL_NAMES: readonly string[] = [
   'any',
   'one',
@@ -79,7 +72,6 @@ export const LEVEL_NAMES: readonly string[] = [
   'each-quorum',
   'linearizable',
 ];
-/** Those that reads take. */
 export const READ_LEVEL_NAMES: readonly string[] = LEVEL_NAMES.filter((name) => name !== 'any');
 const durabilities: Readonly<Record<string, Durability>> = {
   buffered: Durability.DURABILITY_BUFFERED,
@@ -96,12 +88,11 @@ const blindWrites: Readonly<Record<string, BlindWrite>> = {
   reject: BlindWrite.BLIND_WRITE_REJECT,
 };
 
-/** Longer makes no sense: every node gives up after its own maximum, which is seconds by default. */
+/** A longer timeout is pointless, because nodes apply their own maximum, which is a few seconds by default. */
 const TIMEOUT_MS_MAX = 3_600_000;
-/** No bucket takes more, whatever its settings. */
+/** The hard limit, which no bucket setting can raise. */
 const VALUE_BYTES_MAX = 1024 * 1024;
 
-/** Adds the options of every command that talks to a cluster. */
 export function addConnectionOptions(command: Command): Command {
   return command
     .addOption(
@@ -128,7 +119,6 @@ export function addConnectionOptions(command: Command): Command {
     .option('--json', 'print the result as JSON in a stable format');
 }
 
-/** Adds the options of every command that names a key. */
 export function addKeyOptions(command: Command): Command {
   return addConnectionOptions(command)
     .option('-b, --bucket <name>', 'bucket to use', 'default')
@@ -137,7 +127,6 @@ export function addKeyOptions(command: Command): Command {
     .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'));
 }
 
-/** Adds the options of reads. */
 export function addReadOptions(command: Command): Command {
   return addKeyOptions(command)
     .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
@@ -152,7 +141,6 @@ export function addReadOptions(command: Command): Command {
     );
 }
 
-/** Adds the options of writes. */
 export function addWriteOptions(command: Command): Command {
   return addKeyOptions(command)
     .addOption(levelOption("consistency level of the write (default: the bucket's setting)", LEVEL_NAMES))
@@ -174,7 +162,7 @@ export function addWriteOptions(command: Command): Command {
     );
 }
 
-/** `--level`. It also takes the names as answers and the API write them: `LOCAL_QUORUM` is `local-quorum`. */
+/** Creates `--level`, which also accepts the API's spelling, such as `LOCAL_QUORUM` for `local-quorum`. */
 export function levelOption(description: string, names: readonly string[]): Option {
   const option = new Option('-l, --level <level>', description).choices(names);
   const { parseArg } = option;
@@ -192,7 +180,6 @@ export function replicasOption(): Option {
   return new Option('--replicas <count>', description).argParser(parseCount).conflicts('level');
 }
 
-/** The option of puts and deletes without a context. */
 export function blindOption(): Option {
   return new Option(
     '--blind <mode>',
@@ -202,7 +189,6 @@ export function blindOption(): Option {
     .conflicts('context');
 }
 
-/** Options of puts and deletes with a condition. */
 export interface ConditionFlags {
   readonly ifAbsent?: boolean;
   readonly ifPresent?: boolean;
@@ -214,7 +200,7 @@ export interface ConditionFlags {
 
 const CONDITION_NAMES = ['ifAbsent', 'ifPresent', 'ifRevision', 'ifValue'];
 
-/** Conditions, of which a write has one at most. */
+/** Adds the conditions, which are mutually exclusive. */
 export function addConditionOptions(command: Command): Command {
   const options = [
     new Option('--if-absent', 'write only if the key has no value'),
@@ -231,7 +217,6 @@ export function addConditionOptions(command: Command): Command {
   return command;
 }
 
-/** The `condition` of a write. */
 export function conditionOf(flags: ConditionFlags): { condition?: Condition } {
   const { ifAbsent, ifPresent, ifRevision, ifValue } = flags;
   if (ifAbsent === true) return { condition: { test: { $case: 'absent', value: true } } };
@@ -243,31 +228,27 @@ export function conditionOf(flags: ConditionFlags): { condition?: Condition } {
   };
 }
 
-/** A client for the endpoints that the flags name. */
 export async function openClient(flags: ConnectionFlags, terminal: Terminal): Promise<ClusterClient> {
   const { endpoints, ...settings } = await connectionSettings(flags, terminal.environment);
   const timeoutMs = parseDurationMs(flags.timeout, '--timeout');
   if (timeoutMs > TIMEOUT_MS_MAX) {
     throw new UsageError(
-      `--timeout is "${flags.timeout}", but must be at most 1h; a node gives up earlier, after its timeouts.request_ms_max`,
+      `--timeout is "${flags.timeout}", but must be at most 1h; nodes also cap it at their timeouts.request_ms_max`,
     );
   }
   return new ClusterClient(endpoints, { timeoutMs, ...settings });
 }
 
-/** How the flags say that bytes are written. */
 export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: boolean }): ByteEncoding {
   return flags.base64 === true ? 'base64' : flags.hex === true ? 'hex' : 'text';
 }
 
-/** `undefined`: no group is named. */
 function groupOf(flags: KeyFlags): Uint8Array | undefined {
   if (flags.group === undefined) return undefined;
-  if (flags.group === '') throw new UsageError('--group is empty: leave it out for keys without a group');
+  if (flags.group === '') throw new UsageError('--group is empty: omit it for keys without a group');
   return parseBytes(flags.group, encodingOf(flags), '--group');
 }
 
-/** The range that the flags select. */
 export function rangeOf(flags: RangeFlags): KeyRange {
   const bound = (name: 'prefix' | 'start' | 'end'): Uint8Array =>
     parseBytes(flags[name] ?? '', encodingOf(flags), `--${name}`);
@@ -275,18 +256,17 @@ export function rangeOf(flags: RangeFlags): KeyRange {
   return { bucket, group: groupOf(flags), prefix: bound('prefix'), start: bound('start'), end: bound('end') };
 }
 
-/** The key that KEY stands for. */
 export function keyOf(text: string, flags: KeyFlags): Key {
   const key = parseBytes(text, encodingOf(flags), 'KEY');
-  if (key.length === 0) throw new UsageError('KEY is empty, but must have 1 to 1024 bytes');
+  if (key.length === 0) throw new UsageError('KEY is empty, but must be 1 to 1024 bytes long');
   const group = groupOf(flags);
   if (group === undefined) return Key.create({ bucket: flags.bucket, key });
   return Key.create({ bucket: flags.bucket, group, groupKey: key });
 }
 
 /**
- * The value from VALUE, from `--file`, or from standard input. Standard input has to be asked for with `-`, because a script's
- * may be empty by accident.
+ * Reads the value from VALUE, `--file` or standard input. Standard input requires an explicit `-`, because in a script it may be
+ * empty by accident.
  */
 export async function valueBytesOf(
   text: string | undefined,
@@ -304,13 +284,13 @@ async function anyValueBytesOf(
   terminal: Terminal,
 ): Promise<Uint8Array> {
   if (flags.file !== undefined && text !== undefined) {
-    throw new UsageError('VALUE and --file are both given: choose one');
+    throw new UsageError('VALUE and --file cannot be used together');
   }
   if (flags.file === '-') return readStdin(terminal);
   if (flags.file !== undefined) return readValueFile(expandHome(flags.file));
   if (text === undefined) {
     throw new UsageError(
-      'VALUE is missing: give it, or --file PATH, or - for standard input. A VALUE that begins with - needs -- before KEY',
+      'VALUE is missing: pass it as an argument, with --file PATH, or as - to read standard input. If VALUE starts with -, put -- before KEY',
     );
   }
   if (text !== '-') return parseBytes(text, encodingOf(flags), 'VALUE');
@@ -324,7 +304,7 @@ async function anyValueBytesOf(
 
 async function readValueFile(path: string): Promise<Uint8Array> {
   try {
-    // Asked first: a file of many gigabytes need not be read to be refused.
+    // Check the size first, to reject a huge file without reading it.
     checkValueBytes((await stat(path)).size);
     return await readFile(path);
   } catch (cause) {
@@ -333,7 +313,7 @@ async function readValueFile(path: string): Promise<Uint8Array> {
   }
 }
 
-/** Refuses here what every node would refuse, as a node would say it. */
+/** Rejects an oversized value locally, with the error that a node would return. */
 function checkValueBytes(length: number): void {
   if (length <= VALUE_BYTES_MAX) return;
   throw new CallFailure({
@@ -345,7 +325,6 @@ function checkValueBytes(length: number): void {
   });
 }
 
-/** The `options` of a read. */
 export function readOptionsOf(flags: ReadFlags): ReadOptions {
   return ReadOptions.create({
     strength: strengthOf(flags),
@@ -362,7 +341,7 @@ export function readOptionsOf(flags: ReadFlags): ReadOptions {
   });
 }
 
-/** The `options` of a write. Where no request id is given, one is made, so that retries count once. */
+/** Generates a request ID if none is given, so that a retried write is applied only once. */
 export function writeOptionsOf(flags: WriteFlags): WriteOptions {
   return WriteOptions.create({
     strength: strengthOf(flags),
@@ -372,7 +351,7 @@ export function writeOptionsOf(flags: WriteFlags): WriteOptions {
   });
 }
 
-/** The context that a write supersedes, or what it does without one. */
+/** Returns the context that a write supersedes, or its blind write mode. */
 export function causalityOf(flags: {
   readonly context?: string;
   readonly blind?: string;
@@ -383,52 +362,47 @@ export function causalityOf(flags: {
   return blind === undefined ? undefined : { $case: 'blind', value: blind };
 }
 
-/**
- * A context from the command line. An empty one is refused: the server would take it for "none", and most likely a variable was
- * not set.
- */
+/** Rejects an empty context, which is probably an unset shell variable. The server would treat it as a blind write. */
 export function parseContext(text: string | undefined, flag: string): Uint8Array | undefined {
   if (text === undefined) return undefined;
   const context = parseBase64(text, flag);
   if (context.length === 0) {
-    throw new UsageError(`${flag} is empty: leave it out, or give one from get, put or delete`);
+    throw new UsageError(`${flag} is empty: pass a context from get, put or delete, or omit the option`);
   }
   return context;
 }
 
-/** How request ids are shown: hex, as `--request-id` takes them. */
+/** Formats the request ID as hex, which `--request-id` accepts. */
 export function requestIdText(options: WriteOptions): string {
   return Buffer.from(options.requestId).toString('hex');
 }
 
-/** For options that may be repeated. */
+/** Collects the values of a repeatable option. */
 export function collect(value: string, before: readonly string[]): readonly string[] {
   return [...before, value];
 }
 
-/** A whole number from 0. */
 function parseNatural(text: string): number {
   return text === '0' ? 0 : parseCount(text);
 }
 
-/** A whole number from 1. */
+/** Parses a positive integer. */
 export function parseCount(text: string): number {
   const count = Number(text);
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(count) || count < 1) {
     throw new InvalidArgumentError(
-      `It must be a whole number from 1${count > 1 && /^\d+$/.test(text) ? ` to ${Number.MAX_SAFE_INTEGER}` : ''}.`,
+      `It must be a whole number ${count > 1 && /^\d+$/.test(text) ? `from 1 to ${Number.MAX_SAFE_INTEGER}` : 'of at least 1'}.`,
     );
   }
   return count;
 }
 
-/** The `strength` of a request's options. */
 export function strengthOf(
   flags: StrengthFlags,
 ): { $case: 'consistency'; value: ConsistencyLevel } | { $case: 'replicas'; value: number } | undefined {
   // A larger number can't be encoded. The node checks smaller ones against the bucket.
   if (flags.replicas !== undefined && flags.replicas >= 2 ** 32)
-    throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the bucket's replication`);
+    throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the replication factor`);
   if (flags.replicas !== undefined) return { $case: 'replicas', value: flags.replicas };
   if (flags.level === undefined) return undefined;
   return { $case: 'consistency', value: levelOf(flags.level, LEVEL_NAMES, '--level') };
@@ -442,7 +416,6 @@ function levelOf(name: string, allowed: readonly string[], flag: string): Consis
 
 function parseRequestId(text: string): Uint8Array {
   const hex = text.replaceAll('-', '');
-  if (!/^[0-9a-fA-F]{32}$/.test(hex))
-    throw new UsageError('--request-id must be 32 hex digits (a UUID will do)');
+  if (!/^[0-9a-fA-F]{32}$/.test(hex)) throw new UsageError('--request-id must be 32 hex digits or a UUID');
   return Buffer.from(hex, 'hex');
 }

@@ -1,25 +1,25 @@
-/** TLS towards a node, and what went wrong with it, for people. */
+/** TLS connections to nodes, and advice for handshake failures. */
 
 import { isIP, type Socket } from 'node:net';
 import { connect, getCACertificates, type TLSSocket } from 'node:tls';
 import { certificateProblem } from '../../core/tls/certificate-problem.ts';
 import { tlsFailureText } from '../../tls/tls-failure.ts';
 
-/** What a client trusts and shows, as PEM. */
+/** PEM-encoded client credentials. */
 export interface ClientTls {
-  /** Authorities of the nodes' certificates. `undefined`: those that this machine trusts. */
+  /** The CAs that sign node certificates. Undefined selects the system trust store. */
   readonly ca: string | undefined;
   readonly cert: string | undefined;
   readonly key: string | undefined;
 }
 
-/** Speaks TLS on a socket that may still be connecting. `endpoint` is `host:port`, and the node's certificate must name the host. */
+/** Starts TLS on a socket that may still be connecting. The node's certificate must match the host of `endpoint` (`host:port`). */
 export function secureSocket(socket: Socket, endpoint: string, tls: ClientTls): TLSSocket {
   const host = hostOf(endpoint);
   return connect({
     socket,
     host,
-    // RFC 6066 has no addresses here.
+    // RFC 6066 doesn't allow an IP address as the server name.
     servername: isIP(host) === 0 ? host : '',
     ALPNProtocols: ['h2'],
     minVersion: 'TLSv1.2',
@@ -36,22 +36,22 @@ interface HostError extends NodeJS.ErrnoException {
   readonly cert?: { readonly subjectaltname?: string };
 }
 
-/** Why no connection came about, and what to do. `undefined`: the reason has nothing to do with TLS. */
+/** Explains a TLS failure and how to fix it. Returns undefined if the error is unrelated to TLS. */
 export function secureFailureText(error: HostError, endpoint: string): string | undefined {
   if (error.code !== undefined && certificateProblem(error.code) === 'wrong-host') {
     const names = [...(error.cert?.subjectaltname ?? '').matchAll(/(?:DNS|IP Address):([^,\s]+)/g)];
     return (
-      `the certificate of the node is for ${names.map(([, name]) => name).join(', ') || 'no host'}, and not for ${hostOf(endpoint)}: ` +
-      'name the node as its certificate does, or make one with "kindred certs node ID --host HOST"'
+      `the certificate of the node is for ${names.map(([, name]) => name).join(', ') || 'no host'}, not for ${hostOf(endpoint)}: ` +
+      'connect with a host name in the certificate, or issue a new one with "kindred certs node ID --host HOST"'
     );
   }
   const text = tlsFailureText(error, Date.now());
   if (text === undefined) return undefined;
   if (text.includes('plain text')) {
-    return `${text}: leave --ca, --cert and --key out, or set up TLS on the node`;
+    return `${text}: omit --ca, --cert and --key, or enable TLS on the node`;
   }
-  if (text.includes('another use')) return `${text}: make one with "kindred certs node ID"`;
-  return text.includes('not trusted') ? `${text}: name the authority of the cluster with --ca` : text;
+  if (text.includes('another use')) return `${text}: issue a node certificate with "kindred certs node ID"`;
+  return text.includes('not trusted') ? `${text}: specify the cluster's CA with --ca` : text;
 }
 
 function hostOf(endpoint: string): string {

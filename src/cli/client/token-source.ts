@@ -1,5 +1,3 @@
-/** The token of a command: a literal, or the current content of a file. */
-
 import { existsSync, statSync } from 'node:fs';
 import { readTextFile } from '../../config/text-file.ts';
 import { expandHome } from '../home-path.ts';

@@ -1,5 +1,3 @@
-/** `kindred access`: who may do what. */
-
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { isBucketName } from '../../core/layout/record-key.ts';
 import {
@@ -45,7 +43,6 @@ const modes: Readonly<Record<string, AccessMode>> = {
   enforce: AccessMode.ACCESS_MODE_ENFORCE,
 };
 
-/** Adds the command to `program`. */
 export function addAccessCommand(program: Command, context: CommandContext): void {
   const access = program
     .command('access')
@@ -126,9 +123,10 @@ function addRoleCommand(access: Command, context: CommandContext): void {
 function setRole(run: CommandRun<RoleFlags>, name: string): Promise<void> {
   const { client, flags } = run;
   if (flags.delete === true)
-    return changeAccess(run, { $case: 'deleteRole', value: name }, `there is no role ${name} any more`);
+    return changeAccess(run, { $case: 'deleteRole', value: name }, `deleted role ${name}`);
   return applyChange(run, async () => {
-    if (flags.allow.length === 0) throw new UsageError('a role needs --allow, as --allow read,write:carts');
+    if (flags.allow.length === 0)
+      throw new UsageError('a role requires --allow, such as --allow read,write:carts');
     const grants = flags.allow.map(parseGrant);
     const current = (await currentAccess(client)).roles.find((role) => role.name === name);
     const buckets = grants.map(({ bucket }) => bucket);
@@ -173,11 +171,7 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
 function setIdentity(run: CommandRun<IdentityFlags>, name: string): Promise<void> {
   const { client, flags } = run;
   if (flags.delete === true)
-    return changeAccess(
-      run,
-      { $case: 'deleteIdentity', value: name },
-      `there is no identity ${name} any more`,
-    );
+    return changeAccess(run, { $case: 'deleteIdentity', value: name }, `deleted identity ${name}`);
   return applyChange(run, async () => {
     const { identities, mapNumber } = await currentAccess(client);
     const current = identities.find((identity) => identity.name === name);
@@ -221,7 +215,7 @@ function setQuota(run: CommandRun<ConnectionFlags & QuotaOptions>, bucket: strin
     return {
       change: { $case: 'bucketQuota', value },
       ifMapNumber: mapNumber,
-      done: limits === '' ? `bucket ${bucket} has no quota` : `bucket ${bucket} has its quota: ${limits}`,
+      done: limits === '' ? `bucket ${bucket} has no quota` : `quota of bucket ${bucket}: ${limits}`,
       warnings: limits === '' ? [] : await missingBucketWarnings(client, [bucket]),
     };
   });
@@ -307,7 +301,7 @@ const attemptsMax = 20;
 /** Prepares the change again if another one came first, so that it never restores a setting that was just removed. */
 async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChange>): Promise<void> {
   const { client, flags, terminal } = run;
-  run.whenUnknown = `look whether it has happened (${clusterCommand(flags, 'access')}), or do it again`;
+  run.whenUnknown = `check whether the change was applied (${clusterCommand(flags, 'access')}), or run the command again`;
   for (let attempt = 1; ; attempt++) {
     const { change, ifMapNumber, done, warnings = [] } = await prepare();
     const request = { changes: [{ change }], ifMapNumber };
@@ -373,8 +367,8 @@ function modeSentence(mode: AccessMode): string {
     case AccessMode.ACCESS_MODE_ENFORCE:
       return 'permissions are enforced';
     case AccessMode.ACCESS_MODE_REPORT:
-      return 'everybody may do everything; nodes log and count what would be refused';
+      return 'permissions are not enforced, but nodes log and count violations';
     default:
-      return 'everybody may do everything';
+      return 'permissions are not enforced: all requests are allowed';
   }
 }

@@ -22,9 +22,9 @@ const exports = { ...ExportServiceDefinition, methods: { export: ExportServiceDe
 const directory = mkdtempSync(join(tmpdir(), 'kindred-backup-'));
 let server: Server;
 let endpoint: string;
-/** The cluster maps by which exports are answered, one after the other. Only that with the number 7 has the bucket. */
+/** The map versions of successive export responses. Only version 7 has the bucket. */
 let maps: number[];
-/** What the node reports when a backup starts. */
+/** The node's state when a backup starts. */
 let current = { epoch: 7, buckets: ['carts'] };
 
 beforeAll(async () => {
@@ -64,13 +64,13 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-test('a node that does not know a bucket yet leaves nothing out of a backup', async () => {
+test('the backup is complete even if a node has not learned of a bucket yet', async () => {
   maps = [6];
   const made = await runCommandLine(endpoint, ['backup', join(directory, 'outdated')]);
   expect([made.code, made.out]).toEqual([0, 'carts: 1 record\n']);
 });
 
-test('a bucket that was deleted since the backup began is left out', async () => {
+test('skips a bucket that was deleted after the backup started', async () => {
   maps = [8];
   const made = await runCommandLine(endpoint, ['backup', join(directory, 'deleted')]);
   expect([made.code, made.out]).toEqual([0, 'carts: 0 records\n']);
@@ -98,7 +98,7 @@ test('a resumed backup has the buckets that the cluster has now', async () => {
   expect(savedKey('earlier-7/carts')).toBe('of-map-7');
   const { configuration } = JSON.parse(readFileSync(join(path, 'backup.json'), 'utf8'));
   expect(configuration.buckets).toContainEqual({ name: 'orders' });
-  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('good: 3 records');
+  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('valid: 3 records');
 });
 
 test('import and restore name the other command when they get its input', async () => {

@@ -1,5 +1,3 @@
-/** `kindred backup`: writes all buckets of a cluster, and what a new one needs besides, into a directory. */
-
 import type { Command } from 'commander';
 import { addConnectionOptions } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
@@ -8,7 +6,6 @@ import { recordsText } from '../output/progress-line.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
-/** Adds the command to `program`. */
 export function addBackupCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -35,7 +32,7 @@ async function backUp(run: CommandRun, directory: string): Promise<number> {
     signal: run.catchInterrupt(),
     note,
     onProgress: (bucket, fraction, records) =>
-      run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)} %, ${recordsText(records)}`),
+      run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)}%, ${recordsText(records)}`),
   });
   const { cluster, begun, finished, access } = manifest;
   const buckets = manifest.buckets.map(({ name, files, isDone }) => ({
@@ -48,7 +45,7 @@ async function backUp(run: CommandRun, directory: string): Promise<number> {
   );
   run.print({ cluster, directory, begun, finished, buckets, notes }, lines.join(''));
   if (access === null)
-    run.note('without roles and identities: this takes the permission administer for all buckets');
-  if (finished === null) run.note(`broken off. To go on: ${clusterCommand(flags, 'backup', directory)}`);
+    run.note('the backup omits roles and identities, which require the administer permission on all buckets');
+  if (finished === null) run.note(`interrupted. To resume: ${clusterCommand(flags, 'backup', directory)}`);
   return finished === null ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }

@@ -1,4 +1,4 @@
-/** `kindred bench`: is this cluster fast, from here? The careful comparison is `npm run bench` in the repository. */
+/** `kindred bench` is a quick check of a running cluster. For rigorous measurements, use `npm run bench`. */
 
 import { type Command, Option } from 'commander';
 import { ReadOptions, WriteOptions } from '../../gen/kindred/v1/types.ts';
@@ -34,10 +34,9 @@ interface BenchFlags extends ConnectionFlags, StrengthFlags {
 
 const VALUE_BYTES_MAX = 1024 * 1024;
 const CONCURRENCY_MAX = 10_000;
-/** Longer durations that people can write would overflow the timers. */
+/** A much longer duration would overflow the timers. */
 const DURATION_MS_MAX = 3_600_000;
 
-/** Adds the command to `program`. */
 export function addBenchCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -70,9 +69,11 @@ export function addBenchCommand(program: Command, context: CommandContext): void
 async function bench(run: CommandRun<BenchFlags>): Promise<number> {
   const { client, flags } = run;
   const durationMs = parseDurationMs(flags.duration, '--duration');
-  if (durationMs > DURATION_MS_MAX) throw new UsageError('--duration is above 1h');
-  if (flags.valueBytes > VALUE_BYTES_MAX) throw new UsageError(`--value-bytes is above ${VALUE_BYTES_MAX}`);
-  if (flags.concurrency > CONCURRENCY_MAX) throw new UsageError(`--concurrency is above ${CONCURRENCY_MAX}`);
+  if (durationMs > DURATION_MS_MAX) throw new UsageError('--duration must be at most 1h');
+  if (flags.valueBytes > VALUE_BYTES_MAX)
+    throw new UsageError(`--value-bytes must be at most ${VALUE_BYTES_MAX}`);
+  if (flags.concurrency > CONCURRENCY_MAX)
+    throw new UsageError(`--concurrency must be at most ${CONCURRENCY_MAX}`);
   const operations = flags.operation === 'both' ? (['put', 'get'] as const) : ([flags.operation] as const);
   if (flags.level === 'any' && operations.some((one) => one === 'get')) {
     throw new UsageError('--level any is for writes only: add --operation put');
@@ -81,7 +82,7 @@ async function bench(run: CommandRun<BenchFlags>): Promise<number> {
   const results: LoadResult[] = [];
   for (const operation of operations) {
     const readOptions = operation === 'get' ? readOptionsOf(strength) : ReadOptions.create();
-    // Without a request id, because writes with the same id count as one.
+    // Omit the request ID, or all puts would be treated as retries of one write.
     const writeOptions =
       operation === 'put'
         ? { ...writeOptionsOf(strength), requestId: new Uint8Array() }
@@ -109,13 +110,13 @@ function benchText(results: readonly LoadResult[], flags: BenchFlags): string {
     String(Object.values(failures).reduce((sum, count) => sum + count, 0)),
   ]);
   const how = flags.pipeline === true ? 'pipelined' : 'unary';
-  const what = `${how}, ${flags.concurrency} in flight, ${flags.valueBytes}-byte values, level ${flags.level ?? flags.replicas ?? 'of the bucket'}`;
+  const what = `${how}, ${flags.concurrency} in flight, ${flags.valueBytes}-byte values, level ${flags.level ?? flags.replicas ?? 'set by the bucket'}`;
   const failures = results.flatMap((result) =>
     Object.entries(result.failures).map(([name, count]) => `  ${result.operation}: ${count} x ${name}\n`),
   );
   return [
     `${what}\n`,
-    plainTable(['operation', 'done', 'per second', 'p50', 'p99', 'p99.9', 'max', 'failed'], rows),
+    plainTable(['operation', 'count', 'ops/s', 'p50', 'p99', 'p99.9', 'max', 'failed'], rows),
     ...failures,
   ].join('');
 }

@@ -3,7 +3,7 @@ import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { run } = useScriptedNode();
 
-test('buckets shows all of them, page by page, with what they are set to', async () => {
+test('buckets lists all pages of buckets with their settings', async () => {
   const text = await run(['buckets']);
   expect(text.out).toMatch(
     /carts +3 +local-quorum +all +sync-quorum +strict +last-write-wins +add-sibling +never +1 byte\n/,
@@ -19,7 +19,7 @@ test('buckets shows all of them, page by page, with what they are set to', async
 
 test('a table that is wider than the terminal becomes a paragraph for each row', async () => {
   const { out } = await run(['buckets'], { terminal: true, columns: 40 });
-  expect(out).toMatch(/^carts\n {2}N {12}3\n {2}read {9}local-quorum\n/);
+  expect(out).toMatch(/^carts\n {2}N {11}3\n {2}read {8}local-quorum\n/);
   expect(Math.max(...out.split('\n').map((line) => line.length))).toBeLessThanOrEqual(40);
   expect((await run(['buckets'], { columns: 40 })).out).toMatch(/^bucket +N +read/);
 });

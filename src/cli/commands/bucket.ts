@@ -1,5 +1,3 @@
-/** `kindred buckets` and `kindred bucket`: list buckets, and create and change them while the cluster runs. */
-
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { type Bucket, BucketServiceDefinition, conflictPolicyToJSON } from '../../gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
@@ -29,12 +27,9 @@ interface UpdateFlags extends SettingFlags {
   readonly watch?: boolean;
 }
 
-/**
- * A page has 1,000 buckets, and a configuration has no more than that. A server that sends more pages than these would never end.
- */
+/** Guards against a server that never stops paging. One page holds 1,000 buckets, which is also the limit for a cluster. */
 const PAGES_MAX = 10;
 
-/** Adds both commands to `program`. */
 export function addBucketCommands(program: Command, context: CommandContext): void {
   addConnectionOptions(program.command('buckets').description('list all buckets and their settings')).action(
     clientAction(context, listBuckets),
@@ -71,7 +66,7 @@ async function createBucket(run: CommandRun<SettingFlags>, name: string): Promis
   run.whenUnknown = unknownAdvice(run);
   const request = { name, settings: settingsOf(run.flags) };
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'createBucket', request);
-  run.print({ mapNumber }, `bucket ${name} can be used\n`);
+  run.print({ mapNumber }, `created bucket ${name}\n`);
 }
 
 async function updateBucket(run: CommandRun<UpdateFlags>, name: string): Promise<number> {
@@ -80,8 +75,8 @@ async function updateBucket(run: CommandRun<UpdateFlags>, name: string): Promise
   const { mapNumber, isCopied } = await run.client.mutate(ClusterServiceDefinition, 'updateBucket', request);
   if (isCopied && run.flags.watch === true) return await watchToEnd(run, mapNumber);
   run.print({ mapNumber, isCopied }, () => {
-    if (isCopied) tellMap(run, mapNumber, `bucket ${name} gets another number of copies`);
-    else run.terminal.out(`bucket ${name} has its new settings\n`);
+    if (isCopied) tellMap(run, mapNumber, `changing the replication factor of bucket ${name}`);
+    else run.terminal.out(`updated bucket ${name}\n`);
   });
   return CLIENT_EXIT.ok;
 }
@@ -93,10 +88,10 @@ async function deleteBucket(
   run.whenUnknown = unknownAdvice(run);
   if (run.flags.confirm !== name) {
     const again = clusterCommand(run.flags, 'bucket', 'delete', name, '--confirm', name);
-    throw new UsageError(`this deletes all keys of bucket ${name} for good. To do so: ${again}`);
+    throw new UsageError(`this permanently deletes bucket ${name} and all its keys. To confirm: ${again}`);
   }
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'deleteBucket', { name });
-  run.print({ mapNumber }, `bucket ${name} is deleted\n`);
+  run.print({ mapNumber }, `deleted bucket ${name}\n`);
 }
 
 function addSettingOptions(bucket: Command, verb: string, description: string): Command {
@@ -121,7 +116,7 @@ function addSettingOptions(bucket: Command, verb: string, description: string): 
 }
 
 function unknownAdvice({ flags }: CommandRun): string {
-  return `see whether it has happened: ${clusterCommand(flags, 'buckets')}`;
+  return `check whether the change was applied: ${clusterCommand(flags, 'buckets')}`;
 }
 
 function settingsOf({ set, replication }: SettingFlags): Record<string, string> {
@@ -130,7 +125,7 @@ function settingsOf({ set, replication }: SettingFlags): Record<string, string> 
 
 function collectSetting(text: string, before: SettingFlags['set']): SettingFlags['set'] {
   const split = text.indexOf('=');
-  if (split < 1) throw new InvalidArgumentError('It must be field=value, as ttl_ms=1800000.');
+  if (split < 1) throw new InvalidArgumentError('It must be field=value, such as ttl_ms=1800000.');
   return { ...before, [text.slice(0, split)]: text.slice(split + 1) };
 }
 
@@ -149,7 +144,6 @@ async function allBuckets(client: ClusterClient): Promise<Bucket[]> {
 
 type BucketReport = ReturnType<typeof bucketJson>;
 
-/** One bucket in JSON answers. */
 function bucketJson(bucket: Bucket) {
   return {
     name: bucket.name,
@@ -167,7 +161,7 @@ function bucketJson(bucket: Bucket) {
   };
 }
 
-/** `local-quorum`, as options of the command line say it. */
+/** Converts an enum constant to its command-line spelling, such as `local-quorum`. */
 function word(constant: string, prefix: string): string {
   return constant.replace(prefix, '').replaceAll('_', '-').toLowerCase();
 }
@@ -179,11 +173,11 @@ function bucketsText(buckets: readonly BucketReport[], columns: number): string 
     'read',
     'write',
     'durability',
-    'hand-off',
+    'handoff',
     'conflicts',
     'blind',
-    'expire',
-    'value up to',
+    'ttl',
+    'max value',
   ];
   const rows = buckets.map((bucket) => [
     bucket.name,

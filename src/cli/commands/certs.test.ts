@@ -16,8 +16,10 @@ afterEach(() => rmSync(join(folder, '..'), { recursive: true, force: true }));
 const certs = (...args: string[]) => run(['certs', ...args, '--folder', folder]);
 const read = (name: string): X509Certificate => new X509Certificate(readFileSync(join(folder, name)));
 
-test('an authority signs certificates for nodes and clients, and only their owner may read the files', async () => {
-  expect((await certs('init', '--cluster-id', 'shop')).out).toMatch(/ca\.crt: the authority of cluster shop/);
+test('the CA signs node and client certificates, and only the owner can read the files', async () => {
+  expect((await certs('init', '--cluster-id', 'shop')).out).toMatch(
+    /ca\.crt: CA certificate of cluster shop/,
+  );
   expect((await certs('node', 'n1', '--host', '10.0.0.1', '--host', 'n1.example.com')).code).toBe(0);
   expect((await certs('client', 'Alice.B')).out).toMatch(/client Alice\.B of cluster shop/);
   const authority = read('ca.crt');
@@ -51,31 +53,31 @@ test('nothing is replaced without --force, and a node keeps its hosts', async ()
   expect(readFileSync(join(folder, 'n1.crt'), 'utf8')).toBe(before);
   expect(await certs('node', 'n1', '--force')).toMatchObject({
     code: 0,
-    out: expect.stringContaining('as localhost, 127.0.0.1, ::1, n1, 10.0.0.1, fd00::1, until'),
+    out: expect.stringContaining('for localhost, 127.0.0.1, ::1, n1, 10.0.0.1, fd00::1, valid until'),
   });
   expect(readFileSync(join(folder, 'n1.crt'), 'utf8')).not.toBe(before);
 });
 
-test('no certificate outlives its authority', async () => {
+test('no certificate outlives its CA', async () => {
   await certs('init', '--days', '10');
   await certs('client', 'alice', '--days', '365');
   expect(read('alice.crt').validTo).toBe(read('ca.crt').validTo);
 });
 
 test.each([
-  [['node', 'N1'], /the id of the node is "N1", but must be/],
+  [['node', 'N1'], /the node ID is "N1", but must be/],
   [['node', 'n1', '--host', 'https://n1'], /--host "https:\/\/n1" must be a host name/],
-  [['client', 'a b'], /the name of the client must be/],
-  [['client', 'ca'], /"ca" is the name of the authority/],
+  [['client', 'a b'], /the client name must be/],
+  [['client', 'ca'], /"ca" is reserved for the CA/],
   [['client', 'alice', '--days', '40000'], /at most 36500/],
-  [['client', 'alice'], /has no authority yet: make one with "kindred certs init"/],
-])('wrong usage says what to do: %j', async (args, message) => {
+  [['client', 'alice'], /has no CA: create one with "kindred certs init"/],
+])('a usage error includes advice: %j', async (args, message) => {
   const result = await certs(...args);
   expect(result.err).toMatch(message);
   expect(result.code).toBe(2);
 });
 
-test('a folder that cannot be written is a failure', async () => {
+test('fails if the directory is not writable', async () => {
   writeFileSync(folder, 'a file');
   const result = await certs('init');
   expect(result.code).toBe(1);

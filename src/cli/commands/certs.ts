@@ -1,5 +1,3 @@
-/** `kindred certs`: an authority for a cluster, and certificates for its nodes and clients. */
-
 import type { Command } from 'commander';
 import { hostProblem } from '../../config/host.ts';
 import { clientNameProblem } from '../../core/tls/bearer.ts';
@@ -17,10 +15,9 @@ interface CertsFlags {
 }
 
 const idPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
-/** Longer than any machine lives. Some programs refuse dates after 9999. */
+/** 100 years. Some programs reject dates after the year 9999. */
 const daysMax = 36_500;
 
-/** Adds the command to `program`. */
 export function addCertsCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
   const certs = program
@@ -45,8 +42,8 @@ export function addCertsCommand(program: Command, context: CommandContext): void
         const notAfter = await initAuthority(folder, flags.clusterId, optionsOf(flags));
         const { certificate, key } = pairPaths(folder, authorityName);
         return (
-          `${certificate}: the authority of cluster ${flags.clusterId}, until ${dayText(notAfter)}. Nodes and clients need it\n` +
-          `${key}: whoever has this key can make certificates. No node needs it: keep it away from them`
+          `${certificate}: CA certificate of cluster ${flags.clusterId}, valid until ${dayText(notAfter)}. Copy it to all nodes and clients\n` +
+          `${key}: CA private key. Anyone who has it can issue certificates, so keep it secret and don't copy it to the nodes`
         );
       }),
     );
@@ -59,7 +56,7 @@ export function addCertsCommand(program: Command, context: CommandContext): void
     )
     .action((id: string, flags: CertsFlags & { host: readonly string[] }) =>
       run(async () => {
-        checkId(id, 'the id of the node');
+        checkId(id, 'the node ID');
         for (const host of flags.host) {
           const problem = hostProblem(host.replace(/^\*\./, ''));
           if (problem !== undefined) throw new UsageError(`--host "${host}" ${problem}`);
@@ -73,7 +70,7 @@ export function addCertsCommand(program: Command, context: CommandContext): void
     (name: string, flags: CertsFlags) =>
       run(async () => {
         const problem = clientNameProblem(name);
-        if (problem !== undefined) throw new UsageError(`the name of the client ${problem}`);
+        if (problem !== undefined) throw new UsageError(`the client name ${problem}`);
         return issuedText(await issueInto(folderOf(flags), { kind: 'client', name }, [], optionsOf(flags)));
       }),
   );
@@ -91,21 +88,21 @@ function folderOf({ folder }: CertsFlags): string {
 }
 
 function optionsOf({ days, force }: CertsFlags): { readonly days: number; readonly force: boolean } {
-  if (days > daysMax) throw new UsageError(`--days is ${days}; at most ${daysMax}`);
+  if (days > daysMax) throw new UsageError(`--days is ${days}, but must be at most ${daysMax}`);
   return { days, force: force === true };
 }
 
 function checkId(id: string, what: string): void {
   if (!idPattern.test(id)) {
     throw new UsageError(
-      `${what} is "${id}", but must be 1 to 63 of a-z, 0-9 and -, neither first nor last -`,
+      `${what} is "${id}", but must be 1 to 63 lowercase letters, digits and hyphens, and cannot start or end with a hyphen`,
     );
   }
 }
 
 function issuedText({ paths, bearer, hosts, notAfter }: Issued): string {
-  const places = hosts.length === 0 ? '' : `, as ${hosts.join(', ')}`;
-  return `${paths.certificate}, ${paths.key}: ${bearer.kind} ${bearer.name} of cluster ${bearer.cluster}${places}, until ${dayText(notAfter)}`;
+  const places = hosts.length === 0 ? '' : `, for ${hosts.join(', ')}`;
+  return `${paths.certificate}, ${paths.key}: ${bearer.kind} ${bearer.name} of cluster ${bearer.cluster}${places}, valid until ${dayText(notAfter)}`;
 }
 
 function dayText(date: Date): string {

@@ -1,4 +1,4 @@
-/** `kindred cluster` against a real client port, where a test says how a change goes on. */
+/** Tests `kindred cluster` against a real client port, with scripted membership changes. */
 
 import { PassThrough } from 'node:stream';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -42,22 +42,22 @@ async function kindred(...args: readonly string[]) {
   return { code, ...said };
 }
 
-test('a node is added: the status names it, the plan shows what moves, and apply begins it', async () => {
+test('adding a node: status lists it, plan shows what moves, and apply starts the change', async () => {
   const before = await run('status');
   expect(before.code).toBe(0);
-  expect(before.out).toContain('cluster shop-eu, map 1: no change is under way\n');
-  expect(before.out).toMatch(/^n1 +member +127\.0\.0\.1:7401 +n1 +1 +100\.0 % +-$/m);
+  expect(before.out).toContain('cluster shop-eu, map version 1: no change is under way\n');
+  expect(before.out).toMatch(/^n1 +member +127\.0\.0\.1:7401 +n1 +1 +100\.0% +-$/m);
   expect(before.out).toMatch(/^n4 +waiting /m);
-  expect(before.out).toContain('n4 waits to be added: kindred cluster plan --add n4\n');
+  expect(before.out).toContain('n4 is waiting to join. To add it: kindred cluster plan --add n4\n');
 
   const planned = await run('plan', '--add', 'n4');
   expect(planned.code).toBe(0);
-  expect(planned.out).toMatch(/^plan 7f3a00, for map 1: moves \d+ of 192 copies of partitions\n/);
+  expect(planned.out).toMatch(/^plan 7f3a00 for map version 1: moves \d+ of 192 partition replicas\n/);
   expect(planned.out).toMatch(/^n4 +0 +(\d+) +\1$/m);
-  expect(planned.err).toBe('To begin: kindred cluster apply 7f3a00 --watch\n');
+  expect(planned.err).toBe('To apply it: kindred cluster apply 7f3a00 --watch\n');
 
   const applied = await run('apply', '7f3a00');
-  expect([applied.code, applied.out]).toEqual([0, 'map 2: the change has begun\n']);
+  expect([applied.code, applied.out]).toEqual([0, 'map version 2: started the change\n']);
   expect(applied.err).toContain('kindred cluster status --watch');
   administration.progress = new Map([
     ['n4', ChangeProgress.create({ partitions: 48, partitionsDone: 12, records: 5, bytes: 31_400_000 })],
@@ -65,16 +65,16 @@ test('a node is added: the status names it, the plan shows what moves, and apply
   administration.change = { state: 'running', mapNumber: 2, durationMs: 60_000 };
   administration.waitsFor = ['n3 is down: start it'];
   const during = await run('status');
-  expect(during.out).toContain('map 2: copying, 25 %, 31 MB, 3m left; n3 is down: start it\n');
+  expect(during.out).toContain('map 2: copying, 25%, 31 MB, 3m left; n3 is down: start it\n');
   expect(during.out).toMatch(/^n4 +joining .* 12 of 48 partitions, 31 MB$/m);
 });
 
-test('the status names members that do not answer, and how to replace them', async () => {
+test('status lists unresponsive members and how to replace them', async () => {
   administration.silent = [nodeId('n2')];
   const { out } = await run('status');
   expect(out).toMatch(/^n2 +member, failed +127/m);
   expect(out).toContain(
-    'n2 does not respond. If it will never come back: kindred cluster plan --replace n2=n4 --lost n2\n',
+    'n2 is not responding. If it will never come back: kindred cluster plan --replace n2=n4 --lost n2\n',
   );
   const json = JSON.parse((await run('status', '--json')).out);
   expect(json.members.map(({ liveness }: { liveness: string | null }) => liveness)).toEqual([
@@ -86,12 +86,12 @@ test('the status names members that do not answer, and how to replace them', asy
   ]);
 });
 
-test('a watch ends with the change, and its exit code says how that ended', async () => {
+test('--watch ends with the change, and its exit code reflects the result', async () => {
   await run('plan', '--add', 'n4');
   const watching = run('apply', '7f3a00', '--watch');
   await expect.poll(() => administration.layout.version).toBe(2);
   administration.finish();
-  expect(await watching).toMatchObject({ code: 0, out: 'map 3: the change is done, after 1m 5s\n' });
+  expect(await watching).toMatchObject({ code: 0, out: 'map version 3: the change is done (took 1m 5s)\n' });
 
   await run('plan', '--remove', 'n4');
   await run('apply', '7f3a01');
@@ -125,22 +125,24 @@ test('every option of a plan reaches the cluster, and can be repeated', async ()
 });
 
 test.each([
-  [['plan'], 'name what is to change'],
+  [['plan'], 'specify a change'],
   [['plan', '--weight', 'n1=heavy'], 'the weight must be a number'],
-  [['plan', '--replace', 'n2'], 'It must be old=new'],
+  [['plan', '--replace', 'n2'], 'It must have the form old=new'],
   [['apply'], "missing required argument 'plan'"],
   [['grow'], "unknown command 'grow'"],
-])('%j is refused before anything is sent', async (args, message) => {
+])('rejects %j before sending anything', async (args, message) => {
   const { code, err } = await run(...args);
   expect(code).toBe(2);
   expect(err).toContain(message);
   expect(administration.wishes).toEqual([]);
 });
 
-test('a refusal is told as the cluster says it, without further advice', async () => {
+test('prints a rejection from the cluster without adding advice', async () => {
   const wrong = await run('plan', '--remove', 'n9');
   expect(wrong.code).toBe(1);
-  expect(wrong.err).toMatch(/^error: n9 is no member: members are n1, n2, n3 \[INVALID_ARGUMENT.*\]\n$/);
+  expect(wrong.err).toMatch(
+    /^error: n9 is not a member; the members are n1, n2, n3 \[INVALID_ARGUMENT.*\]\n$/,
+  );
   const early = await run('apply', 'abcdef');
   expect(early.code).toBe(1);
   expect(early.err).toMatch(
@@ -149,25 +151,25 @@ test('a refusal is told as the cluster says it, without further advice', async (
   expect(early.err).not.toContain('what to do');
 });
 
-test('when nobody can tell whether the change has begun, the exit code and the advice say so', async () => {
+test('the exit code and the advice reflect an unknown outcome', async () => {
   administration.refusal = { kind: 'refused', cause: 'unreachable', reason: 'n2 and n3 did not answer' };
   const { code, err } = await run('abort');
   expect(code).toBe(3);
-  expect(err).toContain('what to do: see whether the change has begun: kindred cluster status\n');
+  expect(err).toContain('what to do: check whether the change has started: kindred cluster status\n');
 });
 
-test('abort takes the change back', async () => {
+test('abort reverts the change', async () => {
   await run('plan', '--add', 'n4');
   await run('apply', '7f3a00');
   expect(await run('abort', '--lost', 'n4')).toMatchObject({
     code: 0,
-    out: 'map 3: the change is being taken back\n',
+    out: 'map version 3: aborting the change\n',
   });
   expect(administration.lost).toEqual(['n4']);
-  expect((await run('status')).out).toContain('map 3: the change was taken back, after 5s\n');
+  expect((await run('status')).out).toContain('map version 3: the change was taken back (took 5s)\n');
 });
 
-test('export prints what a configuration file would say', async () => {
+test('export prints a configuration file', async () => {
   const { out } = await run('export');
   expect(parse(out)).toMatchObject({
     cluster: { id: 'shop-eu', replication: 3 },
@@ -186,7 +188,7 @@ test('a bucket is created and changed while the cluster runs', async () => {
     '-s',
     'blind_write=reject',
   );
-  expect(created).toMatchObject({ code: 0, out: 'bucket sessions can be used\n', err: '' });
+  expect(created).toMatchObject({ code: 0, out: 'created bucket sessions\n', err: '' });
   expect(administration.layout.buckets.get('sessions')).toMatchObject({
     ttlMs: 1_800_000,
     blindWrite: 'reject',
@@ -197,50 +199,58 @@ test('a bucket is created and changed while the cluster runs', async () => {
   expect((await kindred('bucket', 'update', 'sessions', '--set', 'ttl_ms')).code).toBe(2);
 });
 
-test('a bucket gets another number of copies as members change: told at once, shown by the status, and watched', async () => {
+test('a new replication factor is reported, shown by status, and watched like a membership change', async () => {
   const begun = await kindred('bucket', 'update', 'default', '--replication', '2');
-  expect(begun).toMatchObject({ code: 0, out: 'map 2: bucket default gets another number of copies\n' });
+  expect(begun).toMatchObject({
+    code: 0,
+    out: 'map version 2: changing the replication factor of bucket default\n',
+  });
   expect(begun.err).toContain('kindred cluster status --watch');
-  expect((await run('status')).out).toContain('bucket default: 3 copies of each key, then 2\n');
+  expect((await run('status')).out).toContain(
+    'bucket default: changing the replication factor from 3 to 2\n',
+  );
   administration.finish();
   const watching = kindred('bucket', 'update', 'default', '--replication', '3', '--watch');
   await expect.poll(() => administration.layout.step).toBe('copy');
   administration.finish();
-  expect(await watching).toMatchObject({ code: 0, out: 'map 5: the change is done, after 1m 5s\n' });
+  expect(await watching).toMatchObject({ code: 0, out: 'map version 5: the change is done (took 1m 5s)\n' });
   const wrong = await kindred('bucket', 'update', 'default', '--replication', '4');
   expect(wrong).toMatchObject({
     code: 1,
-    err: expect.stringContaining('needs as many members, and the cluster has 3: add members first'),
+    err: expect.stringContaining('at least 4 members, but the cluster has 3; add members first'),
   });
 });
 
-test('a bucket is deleted only with its name said twice, and the default one never', async () => {
+test('deleting a bucket requires --confirm, and the default bucket cannot be deleted', async () => {
   await kindred('bucket', 'create', 'sessions');
   const unsure = await kindred('bucket', 'delete', 'sessions');
   expect(unsure.code).toBe(2);
-  expect(unsure.err).toContain('To do so: kindred bucket delete sessions --confirm sessions');
+  expect(unsure.err).toContain('To confirm: kindred bucket delete sessions --confirm sessions');
   expect(administration.layout.buckets.has('sessions')).toBe(true);
   const deleted = await kindred('bucket', 'delete', 'sessions', '--confirm', 'sessions');
-  expect(deleted).toMatchObject({ code: 0, out: 'bucket sessions is deleted\n' });
+  expect(deleted).toMatchObject({ code: 0, out: 'deleted bucket sessions\n' });
   expect(administration.layout.buckets.has('sessions')).toBe(false);
-  expect((await run('status')).out).toContain('bucket sessions was deleted: its name is free when');
+  expect((await run('status')).out).toContain('bucket sessions was deleted: you can reuse the name after');
   expect(JSON.parse((await run('status', '--json')).out)).toMatchObject({ droppedBuckets: ['sessions'] });
   const again = await kindred('bucket', 'create', 'sessions');
-  expect(again).toMatchObject({ code: 1, err: expect.stringContaining('members still drop its keys') });
+  expect(again).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('members are still removing its keys'),
+  });
   const wrong = await kindred('bucket', 'delete', 'default', '--confirm', 'default');
   expect(wrong).toMatchObject({
     code: 1,
-    err: expect.stringContaining('every cluster has the bucket default'),
+    err: expect.stringContaining('the default bucket cannot be deleted'),
   });
 });
 
-test('a recovery tells what is left, and how to replace what is lost', async () => {
+test('recover reports the remaining replicas and how to replace the lost members', async () => {
   const unsure = await run('recover', '--lost', 'n2,n3');
   expect([unsure.code, unsure.err]).toEqual([1, expect.stringContaining('add --confirm shop-eu')]);
   const { code, out, err } = await run('recover', '--lost', 'n2,n3', '--confirm', 'shop-eu');
   expect([code, administration.lost]).toEqual([0, ['n2', 'n3']]);
   expect(out).toBe(
-    'map 2000000: n1 decides on changes now\n! one copy is left of 64 of 64 partitions of buckets with 3 copies\n',
+    'map version 2000000: the only voter is now n1\n! only one replica remains for 64 of 64 partitions in buckets with replication factor 3\n',
   );
   expect(err).toContain('kindred cluster plan --lost n2,n3 --replace n2=NEW --replace n3=NEW\n');
   const json = await run('recover', '--lost', 'n1,n2,n3', '--confirm', 'shop-eu', '--json');

@@ -1,5 +1,3 @@
-/** `kindred cluster`: plans, applies and aborts changes of the members of a running cluster. */
-
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
 import { livenessOfMembers } from '../client/cluster-nodes.ts';
@@ -38,7 +36,6 @@ interface RecoverFlags extends ConnectionFlags {
   readonly confirm: string;
 }
 
-/** Adds the command to `program`. */
 export function addClusterCommand(program: Command, context: CommandContext): void {
   const cluster = program
     .command('cluster')
@@ -74,9 +71,9 @@ function addPlanCommand(cluster: Command, context: CommandContext): void {
 
 async function planChange(run: CommandRun<PlanFlags>): Promise<void> {
   const { plan } = await run.client.query(ClusterServiceDefinition, 'planChange', planRequest(run.flags));
-  if (plan === undefined) throw new Error('assertion failed: a plan was answered');
+  if (plan === undefined) throw new Error('assertion failed: the response has no plan');
   run.print({ plan: planJson(plan) }, planText(plan, lineColumns(run.terminal)));
-  run.note(`To begin: ${clusterCommand(run.flags, 'cluster', 'apply', plan.id, '--watch')}`);
+  run.note(`To apply it: ${clusterCommand(run.flags, 'cluster', 'apply', plan.id, '--watch')}`);
 }
 
 function addApplyCommand(cluster: Command, context: CommandContext): void {
@@ -93,7 +90,7 @@ async function applyChange(run: CommandRun<WatchFlags>, planId: string): Promise
   run.whenUnknown = unknownAdvice(run);
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'applyChange', { planId });
   if (run.flags.watch === true) return await watchToEnd(run, mapNumber);
-  tellMap(run, mapNumber, 'the change has begun');
+  tellMap(run, mapNumber, 'started the change');
   return CLIENT_EXIT.ok;
 }
 
@@ -130,7 +127,7 @@ async function abortChange(run: CommandRun<Omit<RecoverFlags, 'confirm'>>): Prom
   run.whenUnknown = unknownAdvice(run);
   const request = { lost: [...run.flags.lost] };
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'abortChange', request);
-  tellMap(run, mapNumber, 'the change is being taken back');
+  tellMap(run, mapNumber, 'aborting the change');
 }
 
 function addRecoverCommand(cluster: Command, context: CommandContext): void {
@@ -157,7 +154,8 @@ async function recoverCluster(run: CommandRun<RecoverFlags>): Promise<void> {
   run.print(recovered, recoveredText(recovered));
   const plan = clusterCommand(run.flags, 'cluster', 'plan', '--lost', lost.join());
   const replaced = lost.map((id) => ` --replace ${id}=NEW`).join('');
-  if (lost.length > 0) run.note(`Then start new nodes in their place, and: ${plan}${replaced}`);
+  if (lost.length > 0)
+    run.note(`Next, start new nodes to replace the lost members, and run: ${plan}${replaced}`);
 }
 
 function addExportCommand(cluster: Command, context: CommandContext): void {
@@ -172,12 +170,12 @@ function addExportCommand(cluster: Command, context: CommandContext): void {
 
 async function exportConfiguration({ client, flags, terminal }: CommandRun): Promise<void> {
   const { configuration } = await client.query(ClusterServiceDefinition, 'exportConfiguration', {});
-  // Loaded only here, because it takes its time.
+  // Loaded on demand, because it is slow to load.
   const { stringify } = await import('yaml');
   printData(terminal, flags.json === true ? `${configuration}\n` : stringify(JSON.parse(configuration)));
 }
 
-/** Takes ids one by one, or separated by commas. */
+/** Creates a repeatable option that also accepts comma-separated IDs. */
 function listOption(name: string, description: string): Option {
   return new Option(name, description)
     .argParser((text: string, before: readonly string[]) => [
@@ -187,13 +185,13 @@ function listOption(name: string, description: string): Option {
     .default([], 'none');
 }
 
-/** Takes `n1=2`. */
+/** Creates a repeatable option that takes pairs such as `n1=2`. */
 function pairOption(name: string, description: string): Option {
   return new Option(name, description)
     .argParser((text: string, before: readonly Pair[]) => {
       const [id, value, more] = text.split('=');
       if (!id || !value || more !== undefined) {
-        throw new InvalidArgumentError(`It must be ${/<(.*)>/.exec(name)?.[1]}.`);
+        throw new InvalidArgumentError(`It must have the form ${/<(.*)>/.exec(name)?.[1]}.`);
       }
       return [...before, [id, value] as const];
     })
@@ -202,7 +200,7 @@ function pairOption(name: string, description: string): Option {
 
 function planRequest({ add, remove, replace, weight, zone, lost }: PlanFlags): PlanChangeRequest {
   if (add.length + remove.length + replace.length + weight.length + zone.length + lost.length === 0) {
-    throw new UsageError('name what is to change: --add, --remove, --replace, --weight, --zone or --lost');
+    throw new UsageError('specify a change: --add, --remove, --replace, --weight, --zone or --lost');
   }
   return {
     add: [...add],
@@ -222,5 +220,5 @@ function weightOf(id: string, text: string): number {
 }
 
 function unknownAdvice({ flags }: CommandRun): string {
-  return `see whether the change has begun: ${clusterCommand(flags, 'cluster', 'status')}`;
+  return `check whether the change has started: ${clusterCommand(flags, 'cluster', 'status')}`;
 }

@@ -1,11 +1,9 @@
-/** `kindred completion`: scripts that make the shell complete commands, options and their values. */
-
 import { script } from '@bomb.sh/tab';
 import tab from '@bomb.sh/tab/commander';
 import type { Command } from 'commander';
 import type { CommandContext } from '../run-command.ts';
 
-/** Adds the command to `program`, which must have all its other commands by then. */
+/** Must be called after all other commands have been added. */
 export function addCompletionCommand(program: Command, { terminal }: CommandContext): void {
   tab(program, { completionCommandName: 'completion' });
   program.commands
@@ -14,10 +12,10 @@ export function addCompletionCommand(program: Command, { terminal }: CommandCont
     .action((shell: string) => terminal.out(completionScript(shell)));
 }
 
-/** The script for one shell. People source it again with their ~/.bashrc, and bash refuses to set `readonly` variables twice. */
+/** Removes `readonly` from the script, because bash would report errors when the user sources ~/.bashrc again. */
 function completionScript(shell: string): string {
   let text = '';
-  // The library has no function that returns the script: it prints.
+  // The library can only print the script, so capture its output.
   const { log } = console;
   console.log = (line: string) => {
     text += `${line}\n`;

@@ -1,5 +1,3 @@
-/** `kindred dev`: a cluster of real processes in one terminal, for trying out and for breaking on purpose. */
-
 import { rmSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { ConfigError } from '../../config/config-error.ts';
@@ -14,12 +12,11 @@ import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { loadConfig } from '../server/server-settings.ts';
 
-/** The prompt runs other commands of the program. */
+/** Lets the interactive prompt run other commands. */
 export interface DevContext extends CommandContext {
   readonly runCommandLine: RunCommandLine;
 }
 
-/** Adds the command to `program`. */
 export function addDevCommand(program: Command, context: DevContext): void {
   program
     .command('dev')
@@ -78,13 +75,14 @@ export function addDevCommand(program: Command, context: DevContext): void {
 
 async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
   const { terminal, runCommandLine } = context;
-  if (flags.nodes > NODES_MAX) throw new UsageError(`--nodes is ${flags.nodes}; at most ${NODES_MAX}`);
+  if (flags.nodes > NODES_MAX)
+    throw new UsageError(`--nodes is ${flags.nodes}, but must be at most ${NODES_MAX}`);
   if (flags.portBase + 200 + flags.nodes > 65_536)
     throw new UsageError(`--port-base ${flags.portBase} is too high`);
   if (flags.ephemeral === true && flags.data !== undefined)
-    throw new UsageError('--ephemeral and --data are both given: choose one');
+    throw new UsageError('--ephemeral and --data cannot be used together');
   const ports = planPorts(flags.nodes, flags.portBase);
-  // What no node would start with is refused once and here, not by every node in its log.
+  // Validate the configuration once here, instead of letting every node log the same error.
   const { config } = loadConfig(
     serverFlagsOf(flags, portsOf('n1', flags.portBase), '.', []),
     terminalOfNode(terminal),
@@ -94,8 +92,8 @@ async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
     const list = busy.map(({ port, use }) => `${port} (${use})`).join(', ');
     terminal.err(
       `error: ${busy.length === 1 ? 'a port is' : 'ports are'} in use: ${list}\n` +
-        `  what to do: stop what holds ${busy.length === 1 ? 'it' : 'them'}, or choose others: kindred dev --port-base ${flags.portBase + 1000} ` +
-        '(beside a cluster that runs already also --ephemeral, or --data DIRECTORY)\n',
+        `  what to do: stop the process that uses ${busy.length === 1 ? 'it' : 'them'}, or choose other ports: kindred dev --port-base ${flags.portBase + 1000} ` +
+        '(to run alongside another cluster, also add --ephemeral or --data DIRECTORY)\n',
     );
     return SERVER_EXIT.portInUse;
   }
@@ -114,7 +112,6 @@ async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
   }
 }
 
-/** What a node sees of the environment. */
 function terminalOfNode(terminal: Terminal): Pick<Terminal, 'environment' | 'outIsTerminal'> {
   return { environment: childEnvironment(terminal.environment), outIsTerminal: false };
 }

@@ -1,5 +1,3 @@
-/** `kindred divergence`: takes a sample of every node's keys, and says for how many of them the replicas differ now. */
-
 import { type Command, InvalidArgumentError } from 'commander';
 import {
   DiagnosticServiceDefinition,
@@ -25,7 +23,6 @@ interface DivergenceFlags extends ConnectionFlags {
 
 const sampleDefault = 1_000;
 
-/** Adds the command to `program`. */
 export function addDivergenceCommand(program: Command, context: CommandContext): void {
   addNodeOption(
     addConnectionOptions(
@@ -77,13 +74,12 @@ function divergenceText(responses: Responses): string {
     ];
   });
   return [
-    plainTable(['node', 'compared', 'differ', 'unknown', 'oldest write missed'], rows),
+    plainTable(['node', 'sampled', 'divergent', 'unknown', 'oldest missed write'], rows),
     `${summary(responses.flatMap((one) => (one.kind === 'answer' ? [one.response] : [])))}\n`,
     ...failureLines(responses),
   ].join('');
 }
 
-/** One sentence. Beside the keys that differ it always tells how many could not be compared. */
 function summary(responses: readonly MeasureDivergenceResponse[]): string {
   const total = (count: (response: MeasureDivergenceResponse) => number): number =>
     responses.reduce((sum, response) => sum + count(response), 0);
@@ -94,12 +90,11 @@ function summary(responses: readonly MeasureDivergenceResponse[]): string {
   const shareText = share.toFixed(share > 0 && share < 0.1 ? 3 : 1);
   const known =
     sampled === 0
-      ? 'no keys, sampled on each node, were compared'
-      : `of ${sampled} keys, sampled on each node, ${divergent} differ (${shareText} %)`;
+      ? 'no keys were compared'
+      : `${divergent} of ${sampled} sampled keys differ (${shareText}%)`;
   if (unknown === 0) return known;
   const silent = [...new Set(responses.flatMap((response) => response.unansweredBy))].sort();
-  const why =
-    silent.length === 0 ? 'for want of an answer in time' : `because ${silent.join(', ')} did not answer`;
+  const why = silent.length === 0 ? 'before the timeout' : `because ${silent.join(', ')} did not respond`;
   return `${known}; ${unknown} could not be compared ${why}`;
 }
 

@@ -1,4 +1,4 @@
-/** What `kindred export` and `import` do when they are broken off, against a node that stops answering. */
+/** Tests interrupted exports and imports against a node that stops responding. */
 
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +15,7 @@ const records = names.map((name) => ExportedRecord.fromPartial({ key: { key: Buf
 const directory = mkdtempSync(join(tmpdir(), 'kindred-broken-off-'));
 let server: Server;
 let endpoint: string;
-/** What streams do after this many messages: they say nothing more, or fail. */
+/** After this many messages, streams either go silent or fail. */
 let after = { messages: 1, end: 'silence' as 'silence' | 'failure' };
 let isSilent = false;
 const imported: string[] = [];
@@ -33,7 +33,7 @@ beforeAll(async () => {
   server = createServer();
   server.add(TopologyServiceDefinition, {
     getTopology: async () => ({ topology: { clusterId: 'shop' } }),
-    // biome-ignore lint/correctness/useYield: never asked
+    // biome-ignore lint/correctness/useYield: never called
     async *watchTopology() {
       throw new ServerError(Status.UNIMPLEMENTED, '');
     },
@@ -70,7 +70,7 @@ function linesIn(file: string): number {
   return existsSync(file) ? readFileSync(file, 'utf8').split('\n').length - 1 : 0;
 }
 
-test('Ctrl-C ends an export with the command that goes on', async () => {
+test('Ctrl-C stops an export and prints the command that resumes it', async () => {
   const file = join(directory, 'interrupted.jsonl');
   after = { messages: 2, end: 'silence' };
   const running = runCommandLine(endpoint, ['export', '--output', file]);
@@ -82,7 +82,7 @@ test('Ctrl-C ends an export with the command that goes on', async () => {
     expect.stringContaining('interrupted after 2 records. To resume: kindred export'),
   ]);
   const [, resume = ''] = /--resume (\S+)/.exec(err) ?? [];
-  // Half a line, as a full disk leaves it.
+  // Simulate the partial line that a full disk leaves behind.
   appendFileSync(file, '{"key":');
   after = { messages: 100, end: 'silence' };
   const other = await runCommandLine(endpoint, ['export', 'carts', '--output', file, '--resume', resume]);
@@ -91,11 +91,11 @@ test('Ctrl-C ends an export with the command that goes on', async () => {
     expect.stringContaining('belongs to an export of bucket default'),
   ]);
   const gone = await runCommandLine(endpoint, ['export', '--output', file, '--resume', resume]);
-  expect([gone.code, gone.err]).toEqual([0, 'exported 4 records of bucket default\n']);
+  expect([gone.code, gone.err]).toEqual([0, 'exported 4 records from bucket default\n']);
   expect((await runCommandLine(endpoint, ['import', file])).err).toContain('imported 4 records');
 });
 
-test('an export and an import go on by themselves when a node ends their stream', async () => {
+test('export and import resume automatically when a node ends the stream', async () => {
   const file = join(directory, 'whole.jsonl.gz');
   after = { messages: 1, end: 'failure' };
   expect((await runCommandLine(endpoint, ['export', '--output', file])).err).toContain('exported 4 records');
@@ -106,7 +106,7 @@ test('an export and an import go on by themselves when a node ends their stream'
   expect(imported).toEqual(names);
 });
 
-test('Ctrl-C ends an import with the command that goes on', async () => {
+test('Ctrl-C stops an import and prints the command that resumes it', async () => {
   const file = join(directory, 'again.jsonl');
   after = { messages: 100, end: 'silence' };
   await runCommandLine(endpoint, ['export', '--output', file]);

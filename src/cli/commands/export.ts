@@ -1,5 +1,3 @@
-/** `kindred export`: writes a bucket to a file, as full records or as plain keys and values. */
-
 import { rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
@@ -37,13 +35,13 @@ interface ExportFlags extends ConnectionFlags {
   readonly resume?: string;
 }
 
-/** Where an export was when it was broken off. */
+/** The position of an interrupted export. */
 interface ExportState extends RecordSum {
   readonly bucket: string;
   readonly prefix: string;
-  /** Of the file. */
+  /** The size of the output file. */
   readonly bytes: number;
-  /** Of the nodes, as base64. Empty: from the start. */
+  /** The server's resume token as base64. Empty at the start. */
   readonly token: string;
   /** The options of a plain export, which a resumed run must repeat. */
   readonly options?: readonly string[];
@@ -63,7 +61,6 @@ interface ExportPart {
 /** How many keys are named for each reason to leave a key out. */
 const omissionsShown = 10;
 
-/** Adds the command to `program`. */
 export function addExportCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -100,7 +97,7 @@ export function addExportCommand(program: Command, context: CommandContext): voi
 function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string {
   if (argument !== undefined && bucket !== undefined && argument !== bucket)
     throw new UsageError(
-      `the argument names bucket ${argument}, but --bucket names ${bucket}. Use only one of them`,
+      `the argument is "${argument}", but --bucket is "${bucket}". Specify the bucket only once`,
     );
   return argument ?? bucket ?? 'default';
 }
@@ -117,11 +114,11 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   const bucket = bucketOf(argument, flags);
   const { output, json, format, prefix = '' } = flags;
   if (json === true && output === undefined)
-    throw new UsageError('--json needs --output, because the export itself goes to standard output');
+    throw new UsageError('--json requires --output, because the export itself goes to standard output');
   const plain = format === 'records' ? undefined : { format, base64: flags.base64 === true };
   const options = plainArguments(flags);
   if (plain === undefined && options.length > 0)
-    throw new UsageError(`${options[0]} needs --format jsonl or --format csv`);
+    throw new UsageError(`${options[0]} requires --format jsonl or --format csv`);
   const resumed = flags.resume === undefined ? undefined : stateOf(flags.resume, bucket, flags);
   const file = output === undefined ? standardOutput(terminal) : await fileOutput(output, resumed?.bytes);
   let state: ExportState = resumed ?? { ...noRecords, bucket, prefix, bytes: 0, token: '', options };
@@ -139,7 +136,7 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
     for await (const { lines, changes, resumeToken, progress, done } of parts) {
       if (lines.length > 0) await file.write(`${lines.join('\n')}\n`);
       state = { ...state, ...changes, token: Buffer.from(resumeToken).toString('base64') };
-      run.progress.show(() => `${Math.floor(progress * 100)} %, ${recordsText(state.records)}`);
+      run.progress.show(() => `${Math.floor(progress * 100)}%, ${recordsText(state.records)}`);
       isDone = done;
     }
     if (isDone && plain === undefined) await file.write(`${endLine(state)}\n`);
@@ -203,7 +200,7 @@ async function* plainParts(
       if (reason !== undefined) warnings[reason] = (warnings[reason] ?? 0) + 1;
       if (line.kind === 'line') lines.push(line.text);
       else if ((warnings[line.why] as number) <= omissionsShown)
-        run.note(`left out ${line.key} (${line.why})`);
+        run.note(`skipped ${line.key} (${line.why})`);
     }
     records += lines.length;
     const changes = { records, warnings: { ...warnings } };
@@ -220,7 +217,7 @@ async function headerOf(client: ClusterClient, bucket: string): Promise<Paramete
 function tellEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warnings }: ExportState): void {
   const { format, output: file } = run.flags;
   run.print({ bucket, records, file, bytes, warnings }, () =>
-    run.note(`exported ${recordsText(records)} of bucket ${bucket}`),
+    run.note(`exported ${recordsText(records)} from bucket ${bucket}`),
   );
   for (const [reason, count] of Object.entries(warnings ?? {}))
     run.note(
@@ -232,7 +229,7 @@ function tellEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warning
 
 async function tellResume(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
   if (state.token === '') {
-    // Nothing has come yet, and the same command is to work again.
+    // Nothing was exported yet. Remove the file so that the same command can run again.
     if (flags.output !== undefined) await rm(flags.output);
     return;
   }
@@ -255,7 +252,7 @@ function stateOf(text: string, bucket: string, flags: ExportFlags): ExportState 
     state = undefined;
   }
   if (typeof state?.token !== 'string' || typeof state.records !== 'number')
-    throw new UsageError('--resume is not what an export has told: copy all of it');
+    throw new UsageError('invalid --resume state: copy the whole value that the interrupted export printed');
   if (state.bucket !== bucket || state.prefix !== (flags.prefix ?? ''))
     throw new UsageError(
       `--resume belongs to an export of bucket ${state.bucket} with prefix "${state.prefix}"`,

@@ -12,7 +12,7 @@ import { ConflictMode, ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
-test('get gives a pipe the exact bytes, and options reach the server', async () => {
+test('get writes the exact bytes to a pipe, and sends its options to the server', async () => {
   node.responses.get = () => found('red\u0007');
   const result = await run([
     'get',
@@ -41,7 +41,7 @@ test('get gives a pipe the exact bytes, and options reach the server', async () 
   });
 });
 
-test('get gives a terminal a line, and no control characters', async () => {
+test('get prints a full line without control characters on a terminal', async () => {
   node.responses.get = () => found('red');
   expect((await run(['get', 'k'], { terminal: true })).out).toBe('red\n');
   node.responses.get = () => found('\u001b[2J');
@@ -59,7 +59,7 @@ test('keys and values in base64 and hex', async () => {
   expect((await run(['get', 'xyz', '--hex'])).err).toContain('KEY is not hex');
 });
 
-test('absent is exit code 4, a conflict 5 with all siblings and the context', async () => {
+test('an absent key exits with code 4, and a conflict with code 5 after printing the siblings and the context', async () => {
   node.responses.get = () => ({ state: GetResponse_State.STATE_ABSENT, context: CONTEXT });
   const absent = await run(['get', 'k', '-v']);
   expect([absent.code, absent.out]).toEqual([4, '']);
@@ -122,7 +122,7 @@ test('the JSON of get is stable', async () => {
   });
 });
 
-test('siblings stand side by side where there is room, else one below the other', async () => {
+test('prints siblings side by side if they fit, and stacked otherwise', async () => {
   node.responses.get = raced;
   const wide = (await run(['get', 'k'], { columns: 100 })).out.split('\n');
   expect(wide.some((line) => line.includes('1111aa:1:1') && line.includes('2222bb:1:1'))).toBe(true);
@@ -136,9 +136,9 @@ test('inspect and locate', async () => {
   expect(inspect.code).toBe(0);
   for (const part of [
     'n1',
-    'DAMAGED',
-    'no answer: is down',
-    'no answer: it cannot be reached',
+    'CORRUPT',
+    'no response: is down',
+    'no response: unreachable',
     '0000ff:1:1',
     '"red"',
     'One replica is behind.',
@@ -148,7 +148,7 @@ test('inspect and locate', async () => {
   expect((await run(['inspect', 'k', '--json'])).json()).toMatchObject({
     replicas: [{ node: 'n1' }, { damaged: true }, { error: 'is down' }, { error: 'not-sent' }],
   });
-  expect((await run(['locate', 'k'])).out).toContain('token 00ff00ff00ff00ff, layout 1');
+  expect((await run(['locate', 'k'])).out).toContain('token 00ff00ff00ff00ff, map version 1');
   expect((await run(['locate', 'k', '--json'])).json()).toMatchObject({
     replicas: [{ home: true }, { state: 'failed' }],
   });

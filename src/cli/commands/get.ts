@@ -1,5 +1,3 @@
-/** `kindred get`. */
-
 import { type Command, Option } from 'commander';
 import { type GetResponse, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import {
@@ -25,7 +23,6 @@ import { keyCommand } from '../output/suggested-command.ts';
 import type { Terminal } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
-/** Adds the command to `program`. */
 export function addGetCommand(program: Command, context: CommandContext): void {
   addReadOptions(
     program
@@ -90,18 +87,18 @@ async function printGet(
       else if (version !== undefined) printValue(terminal, flags, dataOf(version) ?? new Uint8Array());
       break;
     case 'absent':
-      terminal.err('absent: never written, deleted or expired\n');
+      terminal.err('absent: the key was never written, was deleted, or has expired\n');
       break;
     case 'conflict':
-      // Loaded only now, because most answers have no table.
+      // Loaded on demand, because most reads print no table.
       terminal.out((await import('../output/table.ts')).siblingTable(response.versions, terminal));
       terminal.err(
-        `conflict: ${response.versions.length} versions raced. Choose or merge: ${keyCommand('resolve', keyText, flags)}\n` +
-          `or put the result yourself, with --context ${toBase64Url(response.context)}\n`,
+        `conflict: the key has ${response.versions.length} siblings. To choose or merge them: ${keyCommand('resolve', keyText, flags)}\n` +
+          `Or put the merged value yourself with --context ${toBase64Url(response.context)}\n`,
       );
       break;
     case 'unknown':
-      terminal.err('the server answered with a state that this version does not know\n');
+      terminal.err('the server returned a state that this version of kindred does not recognize\n');
   }
   if (flags.verbose !== true) return;
   if (state === 'found' && version !== undefined) {
@@ -121,7 +118,7 @@ async function printGet(
   if (response.report !== undefined) terminal.err(`read     ${readReportText(response.report)}\n`);
 }
 
-/** A pipe gets the exact bytes. A terminal gets a line, and never control characters from someone else's value. */
+/** Writes the exact bytes to a pipe. A terminal gets a full line, and never raw control characters. */
 function printValue(terminal: Terminal, flags: ReadFlags, data: Uint8Array): void {
   const encoding = encodingOf(flags);
   if (encoding !== 'text') {

@@ -1,5 +1,3 @@
-/** `kindred import`: loads rows from CSV, JSON and similar files, or merges the records of `kindred export`. */
-
 import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,7 +18,6 @@ Examples:
   etcdctl get '' --prefix -w json | kindred import
 `;
 
-/** Adds the command to `program`. */
 export function addImportCommand(program: Command, context: CommandContext): void {
   const command: Command = program
     .command('import')
@@ -44,7 +41,7 @@ export function addImportCommand(program: Command, context: CommandContext): voi
         !existsSync(flags.key)
       )
         command.error(
-          `error: --key names a TLS private key. To choose the key column, use --key-field ${shellWord(flags.key)}`,
+          `error: --key specifies a TLS private key. To choose the key column, use --key-field ${shellWord(flags.key)}`,
         );
     })
     .action(clientAction(context, runImport));
@@ -82,7 +79,7 @@ async function openFirst(
   terminal: Terminal,
 ): Promise<{ readonly first: Input; readonly firstIndex: number }> {
   if (files.length === 0 && terminal.stdin.isTTY === true)
-    throw new UsageError('name a file to import, or pipe the data to this command');
+    throw new UsageError('specify a file to import, or pipe the data to this command');
   for (let index = 0; ; index++) {
     const file = files[index];
     const input = await (file === undefined
@@ -104,9 +101,9 @@ async function requireFile(path: string, flags: ImportFlags): Promise<void> {
     throw new UsageError(`${path} is a backup. To restore it: ${clusterCommand(flags, 'restore', path)}`);
   if (existsSync(join(path, 'manifest-summary.json')))
     throw new UsageError(
-      `${path} is a DynamoDB export. Name its data files: ${shellWord(join(path, 'data'))}/*.json.gz`,
+      `${path} is a DynamoDB export. Specify its data files: ${shellWord(join(path, 'data'))}/*.json.gz`,
     );
   throw new UsageError(
-    `${path} is a directory. Name the files to import, such as ${shellWord(join(path, '/'))}*.csv`,
+    `${path} is a directory. Specify the files to import, such as ${shellWord(join(path, '/'))}*.csv`,
   );
 }

@@ -19,7 +19,7 @@ const taken = () => ({ applied: true, revision: 7 });
 /** Runs until it is stopped. */
 const endless = program('setInterval(() => {}, 1000)');
 
-test('the command runs with the token of the lock, and its exit code is passed on', async () => {
+test('the command receives the fencing token, and its exit code is propagated', async () => {
   node.responses.put = taken;
   const { code, err } = await run([
     'lock',
@@ -39,15 +39,15 @@ test('the command runs with the token of the lock, and its exit code is passed o
   expect(node.asked.deletes[0]?.causality).toEqual({ $case: 'context', value: CONTEXT });
 });
 
-test('the lock is taken and prolonged with the same token', async () => {
-  // An answer that is repeated may be old, so the lock is prolonged at once.
+test('acquires and renews the lock with the same access token', async () => {
+  // A replayed response may be old, so the lock is renewed immediately.
   node.responses.put = () => ({ ...taken(), report: WriteReport.create({ replayed: true }) });
   node.responses.touch = () => ({ applied: true });
   await run(['lock', 'reports', '--token', 'kindred_secret', ...program('')]);
   expect(node.asked.tokens).toEqual(['Bearer kindred_secret', 'Bearer kindred_secret']);
 });
 
-test('a command that a signal ends, and one that cannot run, end as in a shell', async () => {
+test('uses shell exit codes for a command that is killed or cannot run', async () => {
   node.responses.put = taken;
   expect((await run(['lock', 'a', ...program('process.kill(process.pid)')])).code).toBe(143);
   const missing = await run(['lock', 'a', '--', '/no/such/program']);
@@ -56,7 +56,7 @@ test('a command that a signal ends, and one that cannot run, end as in a shell',
   expect(node.asked.deletes).toHaveLength(2);
 });
 
-test('it waits for others, and says who holds the lock when it gives up', async () => {
+test('waits for the lock, and names the holder on timeout', async () => {
   node.responses.put = () => ({ applied: false, revision: 7, current: found('web-3 4711') as never });
   const late = await run(['lock', 'reports', '--wait', '500ms', ...program('')]);
   expect(late.code).toBe(1);
@@ -72,11 +72,11 @@ test('the command is stopped when the lock is lost', async () => {
   node.responses.touch = () => ({ applied: false });
   const { code, err } = await run(['lock', 'reports', '--ttl', '4s', ...endless]);
   expect(code).toBe(143);
-  expect(err).toContain('the lock is lost, so');
+  expect(err).toContain('the lock was lost; stopping');
   expect(node.asked.deletes).toEqual([]);
 });
 
-test('a time that is no multiple of ten milliseconds is prolonged like any other', async () => {
+test('renews a lease whose TTL is not a multiple of ten milliseconds', async () => {
   node.responses.put = taken;
   node.responses.touch = () => ({ applied: true });
   expect(await run(['lock', 'a', '--ttl', '5234ms', ...program('setTimeout(() => {}, 2000)')])).toMatchObject(
@@ -94,7 +94,7 @@ test('a lease that is longer than any timer is not lost', async () => {
   expect(node.asked.touches).toEqual([]);
 });
 
-test('so is what it has started, though it does not want to', async () => {
+test('losing the lock also kills child processes that ignore SIGTERM', async () => {
   node.responses.put = taken;
   const folder = mkdtempSync(join(tmpdir(), 'kindred-lock-'));
   const file = join(folder, 'pid');
@@ -104,12 +104,12 @@ test('so is what it has started, though it does not want to', async () => {
   await run(['lock', 'reports', '--ttl', '2s', ...program(starts)]);
   const pid = Number(readFileSync(file, 'utf8'));
   rmSync(folder, { recursive: true });
-  // Process 1 may leave it on the list as a zombie for a while.
+  // The process may remain as a zombie until process 1 reaps it.
   const state = () => spawnSync('ps', ['-o', 'state=', '-p', String(pid)], { encoding: 'utf8' }).stdout;
   await expect.poll(state).toMatch(/^(Z|$)/);
 });
 
-test('and before others can have it, when no node prolongs it', async () => {
+test('stops the command before the lease expires if no node renews it', async () => {
   node.responses.put = taken;
   node.responses.touch = () => {
     throw new ServerError(Code.UNAVAILABLE, 'this node cannot');
@@ -121,7 +121,7 @@ test('and before others can have it, when no node prolongs it', async () => {
   expect(performance.now() - begunMs).toBeGreaterThan(3000);
 });
 
-test('a command that ends well after the lock was lost has failed', async () => {
+test('fails if the command succeeds after the lock was lost', async () => {
   node.responses.put = () => {
     node.failure = failureOf(Code.FAILED_PRECONDITION, 'written since', {
       reason: ErrorReason.ERROR_REASON_CONFLICT,
@@ -165,7 +165,7 @@ test('the waiter reports the failure when --wait ends, and fails immediately if 
   expect((await run(['lock', 'reports', '-e', '127.0.0.1:1', ...program('')])).code).toBe(1);
 });
 
-test('without a bucket for locks it prints the command that makes one', async () => {
+test('prints the command that creates the lock bucket if it is missing', async () => {
   node.failure = failureOf(Code.NOT_FOUND, 'no bucket "locks"', {
     reason: ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,
     writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
@@ -179,6 +179,6 @@ test('without a bucket for locks it prints the command that makes one', async ()
     field: 'condition',
   });
   const other = await run(['lock', 'reports', '-b', 'carts', ...program('')]);
-  expect(other.err).toContain('bucket carts cannot have locks');
+  expect(other.err).toContain('bucket carts cannot store locks');
   expect((await run(['lock', 'reports', '--ttl', '10ms', ...program('')])).err).toContain('at least 1s');
 });

@@ -1,7 +1,4 @@
-/**
- * `kindred lock`: runs a command while this process holds a lock, so that only one of several such commands runs at a time. The
- * lock is a key of a linearizable bucket, and expires when its holder is gone (docs/develop/linearizable.md).
- */
+/** The lock of `kindred lock` is a key in a linearizable bucket. It expires if its holder dies (docs/develop/linearizable.md). */
 
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
@@ -22,10 +19,9 @@ interface LockFlags extends ConnectionFlags {
   readonly wait?: string;
 }
 
-/** A shorter time is over before a busy machine has touched the key. */
+/** A shorter lease could expire before a busy machine renews it. */
 const TTL_MS_MIN = 1000;
 
-/** Adds the command to `program`. */
 export function addLockCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -47,7 +43,7 @@ export function addLockCommand(program: Command, context: CommandContext): void 
 
 async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]): Promise<number> {
   const { client, flags, terminal } = run;
-  run.whenUnknown = `run it again: if the lock was taken, it frees itself after ${flags.ttl}`;
+  run.whenUnknown = `run the command again; if the lock was acquired, it expires after ${flags.ttl}`;
   const ttlMs = ttlMsOf(flags);
   const waitMs = flags.wait === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(flags.wait, '--wait');
   const lock = new LockKey(client, keyOf(name, flags), ttlMs);
@@ -86,17 +82,17 @@ function heldBy(name: string, holder: string): CallFailure {
   });
 }
 
-/** The same error, or one that says how to make a bucket for locks. */
+/** Replaces an error about the bucket with instructions for creating a suitable one. */
 function explained(error: Error, flags: LockFlags): Error {
   if (!(error instanceof CallFailure)) return error;
   const { bucket } = flags;
   const create = (name: string): string =>
     clusterCommand(flags, 'bucket', 'create', name, '--set', 'conflict_policy=linearizable');
   if (error.reason === 'BUCKET_UNKNOWN')
-    return new UsageError(`there is no bucket ${bucket}. To create it: ${create(bucket)}`);
+    return new UsageError(`bucket ${bucket} does not exist. To create it: ${create(bucket)}`);
   if (error.detail?.field === 'condition')
     return new UsageError(
-      `bucket ${bucket} cannot have locks, because it is not linearizable. To create one that can: ${create('NAME')}`,
+      `bucket ${bucket} cannot store locks, because it is not linearizable. To create a linearizable bucket: ${create('NAME')}`,
     );
   return error;
 }

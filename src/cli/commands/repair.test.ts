@@ -1,4 +1,4 @@
-/** `kindred repair` and `kindred divergence` against two nodes that do what a test tells them. */
+/** Tests `kindred repair` and `kindred divergence` against two scripted nodes. */
 
 import { PassThrough } from 'node:stream';
 import { Status as Code, createServer, type Server, ServerError } from 'nice-grpc';
@@ -19,17 +19,17 @@ import { type NodeRepair, watchRepair } from './repair.ts';
 
 const watchFlags = { endpoint: [], timeout: '5s' };
 
-/** One node: the repair that it has, how often it was asked, and what it was asked. */
+/** A node that simulates a repair and records the requests that it receives. */
 class ScriptedNode {
   readonly id: string;
   readonly server: Server = createServer();
   address = '';
   started: StartRepairRequest[] = [];
   cancelled: string[] = [];
-  /** Looks until the repair is done. */
+  /** The number of polls until the repair is done. */
   looks = 0;
   running: LongRunning | undefined;
-  /** What the running one was asked for. */
+  /** The scope of the running repair. */
   scope = { dryRun: false, bucket: '' };
   divergence: Partial<MeasureDivergenceResponse> | 'fails' = {};
 
@@ -57,7 +57,7 @@ class ScriptedNode {
       getTopology: async () => ({
         topology: { clusterId: 'c', nodes: nodes.map(({ id, address }) => ({ id, address })) },
       }),
-      // biome-ignore lint/correctness/useYield: never asked
+      // biome-ignore lint/correctness/useYield: never called
       async *watchTopology() {
         throw new ServerError(Code.UNIMPLEMENTED, '');
       },
@@ -89,9 +89,9 @@ class ScriptedNode {
         return { operation: this.running };
       },
       startDelete: () => {
-        throw new Error('not asked for here');
+        throw new Error('not used in this test');
       },
-      // biome-ignore lint/correctness/useYield: never asked
+      // biome-ignore lint/correctness/useYield: never called
       async *watchOperation() {
         throw new ServerError(Code.UNIMPLEMENTED, '');
       },
@@ -149,21 +149,21 @@ async function run(...args: readonly string[]) {
   return { code, ...said };
 }
 
-test('repair starts on every node, and says how to go on', async () => {
+test('repair starts on every node, and prints how to follow it', async () => {
   n1.looks = n2.looks = 5;
   const { code, out, err } = await run('repair');
-  expect([code, out]).toEqual([0, 'n1: repair-7 has begun\nn2: repair-7 has begun\n']);
+  expect([code, out]).toEqual([0, 'n1: repair-7 started\nn2: repair-7 started\n']);
   expect(err).toContain('kindred repair --watch');
   expect(n1.started).toEqual([{ bucket: '', dryRun: false, bytesPerSecondMax: 0 }]);
   const again = await run('repair', '--node', 'n2', '--bytes-per-second', '5000');
-  expect([again.code, again.out]).toEqual([0, 'n2: repair-7 is running already\n']);
+  expect([again.code, again.out]).toEqual([0, 'n2: repair-7 is already running\n']);
   expect(n2.started.at(-1)).toEqual({ bucket: '', dryRun: false, bytesPerSecondMax: 5000 });
   expect(n1.started).toHaveLength(1);
   const json = JSON.parse((await run('repair', '--node', 'n2', '--json')).out);
   expect(json).toMatchObject({ repairs: [{ node: 'n2', attached: true, dryRun: false, bucket: '' }] });
 });
 
-test('a dry run waits for the end, shows what it counted, and advises nothing that repairs', async () => {
+test('a dry run waits for the counts, and suggests no command that repairs', async () => {
   n1.looks = 2;
   const { code, out, err } = await run('repair', 'carts', '--dry-run');
   expect([code, err]).toEqual([0, '']);
@@ -179,23 +179,26 @@ test.each([
   ['a repair', [], ['--dry-run']],
   ['a repair', ['carts'], ['--watch']],
   ['a repair', [], ['carts']],
-] as const)('%s is told of (%j), and not taken for another kind (%j)', async (what, first, second) => {
-  n1.scope = { dryRun: first[0] === '--dry-run', bucket: first[0] === 'carts' ? 'carts' : '' };
-  n1.looks = 1e9;
-  n1.running = LongRunning.create({
-    id: 'repair-7',
-    kind: 'repair',
-    state: LongRunning_State.STATE_RUNNING,
-    ...n1.scope,
-  });
-  const { code, out, err } = await run('repair', ...second, '--node', 'n1');
-  expect(code).toBe(1);
-  expect(out + err).toContain(`${what} of "${n1.scope.bucket}" is running already: repair-7`);
-  expect(out + err).not.toContain('shows how far it is');
-  expect(n1.cancelled).toEqual([]);
-});
+] as const)(
+  'reports %s that is running (%j) instead of attaching to it as another kind (%j)',
+  async (what, first, second) => {
+    n1.scope = { dryRun: first[0] === '--dry-run', bucket: first[0] === 'carts' ? 'carts' : '' };
+    n1.looks = 1e9;
+    n1.running = LongRunning.create({
+      id: 'repair-7',
+      kind: 'repair',
+      state: LongRunning_State.STATE_RUNNING,
+      ...n1.scope,
+    });
+    const { code, out, err } = await run('repair', ...second, '--node', 'n1');
+    expect(code).toBe(1);
+    expect(out + err).toContain(`${what} of "${n1.scope.bucket}" is running already: repair-7`);
+    expect(out + err).not.toContain('To follow the progress');
+    expect(n1.cancelled).toEqual([]);
+  },
+);
 
-test('the advice after a start names the bucket, so that it attaches to what was started', async () => {
+test('the suggested --watch command includes the bucket, so that it attaches to the same repair', async () => {
   n1.looks = n2.looks = 5;
   expect((await run('repair', 'carts')).err).toContain('kindred repair carts --watch\n');
 });
@@ -216,17 +219,17 @@ test('repair --watch waits for the end and shows what was done', async () => {
   });
 });
 
-test('on a terminal the progress is shown in place, no wider than it', async () => {
+test('redraws the progress in place, within the width of the terminal', async () => {
   n1.looks = 3;
   const { terminal, said } = terminalOf(true);
   expect(await runKindred(['repair', '--watch'], terminal, { version: '1' })).toBe(0);
-  expect(said.err).toMatch(/n1 {2}#####\.{15} {2}25 % {2}running: repairing/);
+  expect(said.err).toMatch(/n1 {2}#####\.{15} {2}25% {2}running: repairing/);
   expect(said.err).toContain('\u001b[2A\u001b[0J');
   for (const line of said.err.split('\n')) expect(line.replace(/^.*0J/, '').length).toBeLessThan(60);
   expect(said.out).toContain('done');
 });
 
-test('an interrupt cancels what was started here, and leaves the others running', async () => {
+test('an interrupt cancels only the repairs that the command started', async () => {
   n1.looks = n2.looks = 1e9;
   await run('repair');
   const client = new ClusterClient([n1.address], { timeoutMs: 1_000 });
@@ -246,16 +249,16 @@ test('an interrupt cancels what was started here, and leaves the others running'
   expect(said.out).toContain('n2: left running');
 });
 
-test('repair --cancel stops what runs', async () => {
+test('repair --cancel cancels the running repairs', async () => {
   n1.looks = 5;
   await run('repair', '--node', 'n1');
   const { code, out } = await run('repair', '--cancel');
-  expect([code, out]).toEqual([0, 'n1: stops repair-7\nn2: no repair runs\n']);
+  expect([code, out]).toEqual([0, 'n1: canceling repair-7\nn2: no repair is running\n']);
   expect(n1.cancelled).toEqual(['repair-7']);
   expect((await run('repair', '--cancel', '--watch')).code).toBe(2);
 });
 
-test('peers that were skipped and nodes that do not exist are failures', async () => {
+test('fails for skipped peers and unknown nodes', async () => {
   n1.looks = 1;
   n1.running = LongRunning.create({
     id: 'repair-7',
@@ -280,11 +283,11 @@ test('peers that were skipped and nodes that do not exist are failures', async (
   expect(said.out).toContain('n1: 0 keys repaired; not compared with n2\n');
 
   const nobody = await run('repair', '--node', 'n1,n9');
-  expect([nobody.code, nobody.err]).toEqual([2, 'error: --node: there is no "n9", only n1, n2\n']);
+  expect([nobody.code, nobody.err]).toEqual([2, 'error: --node: unknown node "n9"; the nodes are n1, n2\n']);
   expect((await run('repair', '--bytes-per-second', '0')).code).toBe(2);
 });
 
-test('divergence asks every node and adds up', async () => {
+test('divergence queries every node and sums the results', async () => {
   n1.divergence = {
     sampled: 1000,
     divergent: 3,
@@ -297,7 +300,7 @@ test('divergence asks every node and adds up', async () => {
   expect(text.code).toBe(1);
   expect(text.out).toMatch(/n1 +1000 +3 +1 +1m 1s\nn2 +500 +0 +0 +-\n/);
   expect(text.out).toContain(
-    'of 1500 keys, sampled on each node, 3 differ (0.2 %); 1 could not be compared because n3 did not answer\n',
+    '3 of 1500 sampled keys differ (0.2%); 1 could not be compared because n3 did not respond\n',
   );
   n2.divergence = 'fails';
   const { code, out } = await run('divergence', '--json', '--sample', '10');
@@ -319,12 +322,12 @@ test('divergence asks every node and adds up', async () => {
   n1.divergence = { unknown: 4 };
   n2.divergence = {};
   expect((await run('divergence')).out).toContain(
-    'no keys, sampled on each node, were compared; 4 could not be compared for want of an answer in time\n',
+    'no keys were compared; 4 could not be compared before the timeout\n',
   );
   n1.divergence = n2.divergence = { sampled: 5 };
   const equal = await run('divergence');
   expect([equal.code, equal.out]).toEqual([
     0,
-    expect.stringContaining('of 10 keys, sampled on each node, 0 differ (0.0 %)\n'),
+    expect.stringContaining('0 of 10 sampled keys differ (0.0%)\n'),
   ]);
 });

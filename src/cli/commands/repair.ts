@@ -1,5 +1,3 @@
-/** `kindred repair`: has every node compare what it holds with the other replicas, and repair what differs. */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import {
@@ -28,10 +26,9 @@ interface RepairFlags extends ConnectionFlags {
   readonly bytesPerSecond?: number;
 }
 
-/** How often nodes are asked how far they are. */
+/** The interval between progress polls. */
 const lookMs = 300;
 
-/** Adds the command to `program`. */
 export function addRepairCommand(program: Command, context: CommandContext): void {
   const command = addNodeOption(
     addConnectionOptions(
@@ -73,12 +70,12 @@ async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number
   return await watchRepair(run, started, run.catchInterrupt());
 }
 
-/** A repair on one node. `attached`: it was running before this command. */
+/** A repair on one node. `attached` is true if it was already running before this command. */
 export interface NodeRepair {
   readonly node: ClusterNode;
   readonly operation: LongRunning | undefined;
   readonly attached: boolean;
-  /** Why it could not be started or asked. */
+  /** Why the repair could not be started or polled. */
   readonly error: string | undefined;
 }
 
@@ -96,7 +93,7 @@ async function start(
   const responses = await askNodes(client, nodes, (node) =>
     node.call(OperationServiceDefinition, 'startRepair', request),
   );
-  // Every node refuses a wrong command, so one refusal says all.
+  // Every node rejects an invalid request in the same way, so report only the first rejection.
   for (const one of responses)
     if (one.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(one.failure.reason))
       throw one.failure;
@@ -116,7 +113,7 @@ async function start(
         listed.kind === 'answer'
           ? listed.response.operations.find(({ kind }) => kind === 'repair')
           : undefined;
-      // Waits only for a repair of the same kind: a dry run repairs nothing, and a repair of one bucket leaves out the others.
+      // Attach only to a repair of the same kind: a dry run repairs nothing, and a repair of one bucket skips the other buckets.
       if (already === undefined || already.dryRun !== request.dryRun || already.bucket !== request.bucket) {
         return { node, operation: undefined, attached: false, error };
       }
@@ -131,19 +128,19 @@ function tellStarted(run: CommandRun, repairs: readonly NodeRepair[]): number {
   else {
     for (const { node, operation, attached, error } of repairs) {
       if (operation === undefined) terminal.err(`${node.id}: not started: ${error}\n`);
-      else terminal.out(`${node.id}: ${operation.id} ${attached ? 'is running already' : 'has begun'}\n`);
+      else terminal.out(`${node.id}: ${operation.id} ${attached ? 'is already running' : 'started'}\n`);
     }
     const bucket = repairs.find(({ operation }) => operation !== undefined)?.operation?.bucket;
     if (bucket !== undefined) {
       const watch = clusterCommand(flags, 'repair', ...(bucket === '' ? [] : [bucket]), '--watch');
       const cancel = clusterCommand(flags, 'repair', '--cancel');
-      terminal.err(`To see how far it is: ${watch}\nTo stop it: ${cancel}\n`);
+      terminal.err(`To follow the progress: ${watch}\nTo cancel: ${cancel}\n`);
     }
   }
   return repairs.every(({ operation }) => operation !== undefined) ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** Shows how far the repairs are until all have ended. An interrupt cancels those that were started here. */
+/** Shows progress until all repairs have ended. An interrupt cancels the repairs that this command started. */
 export async function watchRepair(
   run: CommandRun,
   started: readonly NodeRepair[],
@@ -176,7 +173,6 @@ function isRunning({ operation, error }: NodeRepair): boolean {
   return error === undefined && operation?.state === LongRunning_State.STATE_RUNNING;
 }
 
-/** Whether the repair is done, skipped no peer and left no key. */
 function endedWell({ operation, error }: NodeRepair): boolean {
   if (error !== undefined || operation?.state !== LongRunning_State.STATE_DONE) return false;
   const { peers_skipped: skipped = 0, keys_left: left = 0 } = operation.counters;
@@ -225,13 +221,15 @@ async function cancelAll(
     for (const { node, operation, error } of repairs) {
       if (error !== undefined) terminal.err(`${node.id}: ${error}\n`);
       else
-        terminal.out(`${node.id}: ${operation === undefined ? 'no repair runs' : `stops ${operation.id}`}\n`);
+        terminal.out(
+          `${node.id}: ${operation === undefined ? 'no repair is running' : `canceling ${operation.id}`}\n`,
+        );
     }
   }
   return repairs.every(({ error }) => error === undefined) ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** One line for each node, in place. Returns how many lines there are now. */
+/** Redraws one line for each node, and returns the number of lines drawn. */
 function progress(repairs: readonly NodeRepair[], shown: number, terminal: Terminal, clear = false): number {
   const back = shown === 0 ? '' : `\u001b[${shown}A\u001b[0J`;
   const lines = clear ? [] : repairs.map(progressLine);
@@ -255,17 +253,16 @@ function stateText({ state }: LongRunning): string {
     .toLowerCase();
 }
 
-/** `done`, or `done, without n3`, because replicas on n3 may still differ. */
+/** Returns `done, without n3` if a peer was skipped, because its replicas may still differ. */
 function endText(operation: LongRunning): string {
   const state = stateText(operation);
   const skipped = operation.counters['peers_skipped'] ?? 0;
   if (state !== 'done' || skipped === 0) return state;
-  // The sentence of the node ends with their names.
+  // The node's detail message ends with the names of the skipped peers.
   const names = /not compared with (.+)$/.exec(operation.detail)?.[1];
   return `done, without ${names ?? `${skipped} ${skipped === 1 ? 'peer' : 'peers'}`}`;
 }
 
-/** `repair`, `dry run`, `dry run of carts`. */
 function kindText({ dryRun, bucket }: LongRunning): string {
   return `${dryRun ? 'dry run' : 'repair'}${bucket === '' ? '' : ` of ${bucket}`}`;
 }
@@ -273,7 +270,7 @@ function kindText({ dryRun, bucket }: LongRunning): string {
 function repairTable(repairs: readonly NodeRepair[], columns: number): string {
   const head = [
     'node',
-    'what',
+    'kind',
     'state',
     'partitions',
     'differing',
@@ -289,7 +286,7 @@ function repairTable(repairs: readonly NodeRepair[], columns: number): string {
     return [
       node.id,
       kindText(operation),
-      error === undefined ? endText(operation) : 'not known',
+      error === undefined ? endText(operation) : 'unknown',
       count('partitions_compared'),
       count('keys_differing'),
       count('keys_repaired'),
@@ -308,7 +305,6 @@ function repairTable(repairs: readonly NodeRepair[], columns: number): string {
   return plainTable(head, rows, columns) + notes.join('');
 }
 
-/** One repair in JSON answers. */
 function repairJson({ node, operation, attached, error }: NodeRepair) {
   return {
     node: node.id,

@@ -1,5 +1,3 @@
-/** `kindred inspect` and `locate`: where the replicas of a key are, and what they hold. */
-
 import type { Command } from 'commander';
 import { DiagnosticServiceDefinition, type InspectKeyResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
@@ -11,7 +9,6 @@ import { plainTable } from '../output/table.ts';
 import { previewLength, type Terminal } from '../output/terminal.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
-/** Adds the commands to `program`. */
 export function addReplicaCommands(program: Command, context: CommandContext): void {
   addKeyOptions(
     program.command('inspect <key>').description('compare what each replica stores for a key'),
@@ -44,12 +41,12 @@ async function locate(run: CommandRun<KeyFlags>, keyText: string): Promise<void>
   const rows = replicas.map(({ node, home, state }, index) => [
     String(index + 1),
     node,
-    home ? 'replica' : 'stands in',
+    home ? 'replica' : 'fallback',
     state,
   ]);
   run.print(
     { key: keyJson(key), token, layoutVersion, replicas },
-    `token ${token}, layout ${layoutVersion}\n${plainTable(['#', 'node', 'role', 'state'], rows)}`,
+    `token ${token}, map version ${layoutVersion}\n${plainTable(['#', 'node', 'role', 'state'], rows)}`,
   );
 }
 
@@ -76,8 +73,8 @@ function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
     dotsOf([...response.merged, ...response.replicas.flatMap((view) => view.versions)]),
   );
   const rows = response.replicas.flatMap((view) => {
-    const state = view.damaged ? 'DAMAGED' : nodeStateText(view.state);
-    const head = [view.nodeId, view.home ? 'replica' : 'stands in', state, String(view.storedBytes)];
+    const state = view.damaged ? 'CORRUPT' : nodeStateText(view.state);
+    const head = [view.nodeId, view.home ? 'replica' : 'fallback', state, String(view.storedBytes)];
     if (view.error !== undefined) return [[...head, noResponseText(view.error.message), '']];
     if (view.versions.length === 0) return [[...head, view.storedBytes === 0 ? 'nothing' : 'no version', '']];
     return view.versions.map((version, index) => [
@@ -96,10 +93,10 @@ function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
   ].join('');
 }
 
-/** Why a replica is missing from the picture, for people: the server names the state of the call. */
+/** Translates the call state that the server reports for a replica that didn't respond. */
 function noResponseText(message: string): string {
-  if (/not-sent/.test(message)) return 'no answer: it cannot be reached';
-  if (/timed-out/.test(message)) return 'no answer: it did not answer in time';
-  if (/\blost\b/.test(message)) return 'no answer: the connection broke';
-  return `no answer: ${message}`;
+  if (/not-sent/.test(message)) return 'no response: unreachable';
+  if (/timed-out/.test(message)) return 'no response: timed out';
+  if (/\blost\b/.test(message)) return 'no response: connection lost';
+  return `no response: ${message}`;
 }

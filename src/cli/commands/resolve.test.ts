@@ -15,7 +15,7 @@ import { Version } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
-test('resolve picks, puts with the context of what it showed, and keeps the expiry', async () => {
+test('resolve writes the picked value with the context that it read, and keeps the expiry', async () => {
   for (const [rule, value] of [
     ['latest', 'milk\neggs\n'],
     ['largest', 'milk\nbread and butter\n'],
@@ -34,35 +34,35 @@ test('resolve picks, puts with the context of what it showed, and keeps the expi
 test('resolve chooses by number, and through the editor', async () => {
   node.responses.get = (request) => (request.options?.minContext.length ? found('x') : raced());
   expect((await run(['resolve', 'k', '--choose', '2'])).code).toBe(0);
-  expect((await run(['resolve', 'k', '--choose', '3'])).err).toContain('there is no version [3]');
+  expect((await run(['resolve', 'k', '--choose', '3'])).err).toContain('there is no sibling [3]');
   const keep = await run(['resolve', 'k', '--edit'], { environment: { EDITOR: 'true' } });
   expect(keep.code).toBe(5);
-  expect(keep.err).toContain('the markers <<<<<<< and >>>>>>> are still there');
+  expect(keep.err).toContain('still contains the conflict markers');
   const merged = await run(['resolve', 'k', '--edit'], { environment: { EDITOR: "sed -i '/^[<>]/d'" } });
   expect(merged.code).toBe(0);
   const partly = await run(['resolve', 'k', '--edit'], { environment: { EDITOR: "sed -i '1d'" } });
   expect(partly.code).toBe(5);
-  const kept = /your text is kept in (\S+)/.exec(partly.err)?.[1] as string;
+  const kept = /your text is saved in (\S+)/.exec(partly.err)?.[1] as string;
   expect(readFileSync(kept, 'utf8')).toMatch(/^milk\neggs\n<<<<<<< \[2\]/);
   rmSync(dirname(kept), { recursive: true });
   const emptied = await run(['resolve', 'k', '--edit'], { environment: { EDITOR: 'truncate -s 0' } });
   expect(emptied.code).toBe(5);
   expect(emptied.err).toContain('the result is empty');
-  expect((await run(['resolve', 'k', '--edit'])).err).toContain('--edit needs $VISUAL or $EDITOR');
+  expect((await run(['resolve', 'k', '--edit'])).err).toContain('--edit requires $VISUAL or $EDITOR');
   expect(node.asked.puts.map((put) => new TextDecoder().decode(put.value?.data))).toEqual([
     'milk\nbread and butter\n',
     'milk\neggs\nmilk\nbread and butter\n',
   ]);
 });
 
-test('resolve stores an empty result when that is wanted', async () => {
+test('resolve stores an empty result with --allow-empty', async () => {
   node.responses.get = (request) => (request.options?.minContext.length ? found('') : raced());
   const args = ['resolve', 'k', '--edit', '--allow-empty'];
   expect((await run(args, { environment: { EDITOR: 'truncate -s 0' } })).code).toBe(0);
   expect(node.asked.puts[0]?.value?.data).toHaveLength(0);
 });
 
-test('resolve carries a chosen deletion out; latest is a deletion only where there is nothing else', async () => {
+test('resolve applies a chosen deletion, but --pick selects a deletion only if there is no value', async () => {
   const deletion = Version.create({
     ...versionOf('', { replica: 0x3333cc, counter: 1 }, 60),
     body: { $case: 'deleted', value: {} },
@@ -80,12 +80,12 @@ test('resolve carries a chosen deletion out; latest is a deletion only where the
   node.responses.get = (request) =>
     request.options?.minContext.length ? absent : { ...withDeletion, versions: [deletion, deletion] };
   for (const rule of ['latest', 'largest', 'union']) {
-    expect((await run(['resolve', 'k', '--pick', rule])).err).toContain('the key is deleted');
+    expect((await run(['resolve', 'k', '--pick', rule])).err).toContain('siblings with a deletion');
   }
   expect([node.asked.puts.length, node.asked.deletes.length]).toEqual([1, 4]);
 });
 
-test('resolve changes nothing unasked, and has nothing to do without siblings', async () => {
+test('resolve changes nothing without a choice or without siblings', async () => {
   node.responses.get = raced;
   const result = await run(['resolve', 'k']);
   expect(result.code).toBe(5);
@@ -94,7 +94,7 @@ test('resolve changes nothing unasked, and has nothing to do without siblings', 
     resolved: false,
     state: 'conflict',
   });
-  // Ctrl-C and Ctrl-D at the question.
+  // Ctrl-C and Ctrl-D at the prompt.
   for (const input of ['\x03', '\x04']) {
     const left = await run(['resolve', 'k'], { input, terminal: true, asked: true });
     expect([left.code, left.err]).toEqual([5, expect.stringContaining('nothing was changed')]);
@@ -104,21 +104,21 @@ test('resolve changes nothing unasked, and has nothing to do without siblings', 
   expect(node.asked.puts).toEqual([]);
 });
 
-test('resolve says when others raced with the resolution', async () => {
+test('resolve reports a concurrent write', async () => {
   node.responses.get = raced;
   const result = await run(['resolve', 'k', '--pick', 'latest']);
   expect(node.asked.puts).toHaveLength(1);
   expect(result.code).toBe(5);
-  expect(result.err).toContain('others were written meanwhile: nothing is lost, 2 versions');
+  expect(result.err).toContain('Nothing was lost, and the key has 2 siblings');
 });
 
-test('resolve refuses what an editor did not save as UTF-8, and reads over a byte-order mark', async () => {
+test('resolve rejects edited text that is not UTF-8, and ignores a byte-order mark', async () => {
   node.responses.get = (request) => (request.options?.minContext.length ? found('x') : raced());
   const edit = (script: string) =>
     run(['resolve', 'k', '--edit'], { environment: { EDITOR: `sh -c '${script}' sh` } });
   const latin1 = await edit('printf "caf\\351" > "$1"');
   expect([latin1.code, latin1.err]).toEqual([5, expect.stringContaining('not valid UTF-8')]);
-  rmSync(dirname(/your text is kept in (\S+)/.exec(latin1.err)?.[1] as string), { recursive: true });
+  rmSync(dirname(/your text is saved in (\S+)/.exec(latin1.err)?.[1] as string), { recursive: true });
   expect((await edit('printf "\\357\\273\\277tea" > "$1"')).code).toBe(0);
   expect(node.asked.puts.map((put) => put.value?.data)).toEqual([bytes('tea')]);
 });

@@ -1,6 +1,6 @@
 /**
- * `kindred resolve`: shows the siblings of a key, lets a person or a rule make one value of them, and puts it with a context that
- * covers exactly what was shown. A write that raced with that put is never lost: it stays as a sibling, and the user is told.
+ * `kindred resolve` writes the chosen value with a context that covers exactly the siblings that it showed. A concurrent write is
+ * never lost: it remains as a sibling, and the command reports it.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -60,14 +60,12 @@ interface ResolveFlags extends WriteFlags {
   readonly allowEmpty?: boolean;
 }
 
-/** What became of the choice among siblings. */
 type Choice =
   | { readonly kind: 'value'; readonly value: Value }
   | { readonly kind: 'deletion' }
-  /** Nobody chose: the siblings stay as they are. */
+  /** The siblings stay unchanged. */
   | { readonly kind: 'none' };
 
-/** Adds the command to `program`. */
 export function addResolveCommand(program: Command, context: CommandContext): void {
   addWriteOptions(
     program
@@ -104,7 +102,9 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   const { client, flags, terminal } = run;
   run.key = keyText;
   if (flags.context !== undefined)
-    throw new UsageError('--context: resolve takes the context of what it shows; to give another use put');
+    throw new UsageError(
+      'resolve does not accept --context, because it uses the context of the siblings that it reads. Use put instead',
+    );
   const options = writeOptionsOf(flags);
   const key = keyOf(keyText, flags);
   const before = await client.query(KeyValueServiceDefinition, 'get', GetRequest.create({ key }));
@@ -120,7 +120,9 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   const context = toBase64Url(before.context);
   if (choice.kind === 'none') {
     run.print({ ...unresolved, versions: before.versions.map(versionJson), context }, () =>
-      run.note('nothing was changed: choose with --pick latest|largest|union, --choose NUMBER or --edit'),
+      run.note(
+        'nothing was changed: resolve the key with --pick latest|largest|union, --choose NUMBER or --edit',
+      ),
     );
     return CLIENT_EXIT.conflict;
   }
@@ -141,14 +143,14 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   return tellOutcome(run, keyText, { key, written, deleted, superseded: before.versions.length });
 }
 
-/** What puts and deletions answer alike. */
+/** The fields that put and delete responses share. */
 interface Written {
   readonly context: PutResponse['context'];
   readonly dot: PutResponse['dot'];
   readonly report: PutResponse['report'];
 }
 
-/** Reads back what the key holds now: another writer may have raced with the resolution. */
+/** Reads the key again, to detect writes that were concurrent with the resolution. */
 async function tellOutcome(
   { client, flags, terminal, requestId }: CommandRun<ResolveFlags>,
   keyText: string,
@@ -163,7 +165,7 @@ async function tellOutcome(
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
     terminal.err(
-      `the ${deleted ? 'deletion' : 'value'} is stored; whether others raced with it could not be read: ${error.message}\n`,
+      `the ${deleted ? 'deletion' : 'value'} was stored, but the check for concurrent writes failed: ${error.message}\n`,
     );
   }
   const conflict = raced !== undefined && raced.length > 0;
@@ -183,15 +185,15 @@ async function tellOutcome(
   } else if (conflict && raced !== undefined) {
     terminal.out(siblingTable(raced, terminal));
     terminal.err(
-      `your ${deleted ? 'deletion' : 'value'} is stored, and others were written meanwhile: nothing is lost, ${raced.length} versions stand side by side. ` +
+      `your ${deleted ? 'deletion' : 'value'} was stored, but another client wrote the key concurrently. Nothing was lost, and the key has ${raced.length} siblings. ` +
         `Resolve again: ${keyCommand('resolve', keyText, flags)}\n`,
     );
   } else {
     terminal.out(`${toBase64Url(written.context)}\n`);
     terminal.err(
       deleted
-        ? `resolved: the key is deleted, in place of the ${superseded} versions that raced\n`
-        : `resolved: one version stands for the ${superseded} that raced\n`,
+        ? `resolved: replaced ${superseded} siblings with a deletion\n`
+        : `resolved: merged ${superseded} siblings into one version\n`,
     );
   }
   return conflict ? CLIENT_EXIT.conflict : CLIENT_EXIT.ok;
@@ -229,7 +231,9 @@ function pick(rule: Pick, versions: readonly Version[]): Choice {
 function chosen(versions: readonly Version[], number: number): Choice {
   const version = versions[number - 1];
   if (version === undefined) {
-    throw new UsageError(`there is no version [${number}]: the key has ${versions.length} now, look again`);
+    throw new UsageError(
+      `there is no sibling [${number}]: the key currently has ${versions.length} siblings`,
+    );
   }
   return valueOfVersion(version);
 }
@@ -237,14 +241,14 @@ function chosen(versions: readonly Version[], number: number): Choice {
 function valueOfVersion(version: Version): Choice {
   if (version.body?.$case === 'merged') {
     throw new UsageError(
-      'this version merges by itself and cannot be put: delete the key, then update it or put what it should hold',
+      'this sibling is a CRDT and cannot be written with put: delete the key, then recreate it with update or put',
     );
   }
   if (version.body?.$case !== 'value') return { kind: 'deletion' };
   return { kind: 'value', value: version.body.value };
 }
 
-/** A merged text; content type and metadata are those of the latest version. */
+/** Builds a value from merged text, with the content type and metadata of the latest version. */
 function merged(text: string, versions: readonly Version[]): Choice {
   const { body } = latestOf(versions);
   const template = body?.$case === 'value' ? body.value : Value.create();
@@ -256,7 +260,7 @@ function textsOf(versions: readonly Version[]): string[] {
     const text = decodeText(dataOf(version) ?? new Uint8Array());
     if (text === undefined) {
       throw new UsageError(
-        'one version is no text, so lines cannot be merged: use --pick latest|largest, --choose, or put with --file',
+        'cannot merge lines, because a sibling is not text: use --pick latest|largest, --choose, or put with --file',
       );
     }
     return text;
@@ -277,7 +281,7 @@ async function ask(
   try {
     for (;;) {
       const response = await lines.question(
-        `Which one for ${keyText}? 1-${versions.length}, e to edit, u for the union of lines, q to leave it: `,
+        `Choose a sibling for ${keyText} (1-${versions.length}), e to edit, u for the union of lines, or q to quit: `,
       );
       const word = response.trim().toLowerCase();
       if (word === 'q' || word === '') return { kind: 'none' };
@@ -285,12 +289,12 @@ async function ask(
       if (word === 'u') return pick('union', versions);
       const version = versions[Number(word) - 1];
       if (/^\d+$/.test(word) && version !== undefined) {
-        terminal.err(`taking ${bodyPreview(version, 60)}\n`);
+        terminal.err(`using ${bodyPreview(version, 60)}\n`);
         return valueOfVersion(version);
       }
     }
   } catch (error) {
-    // Ctrl-C or Ctrl-D at the question: nobody chose.
+    // The user pressed Ctrl-C or Ctrl-D at the prompt.
     if (!(error instanceof Error) || error.name !== 'AbortError') throw error;
     terminal.err('\n');
     return { kind: 'none' };
@@ -299,11 +303,13 @@ async function ask(
   }
 }
 
-/** Lets a person merge in their editor. If the result cannot be used, it stays in its file, and the person is told where. */
+/** Opens the siblings in the user's editor. If the result is unusable, keeps the file and prints its path. */
 async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty: boolean): Promise<Choice> {
   const editor = terminal.environment['VISUAL'] || terminal.environment['EDITOR'];
   if (!editor)
-    throw new UsageError('--edit needs $VISUAL or $EDITOR; or use --pick, --choose, or put with --context');
+    throw new UsageError(
+      '--edit requires $VISUAL or $EDITOR; alternatively, use --pick, --choose, or put with --context',
+    );
   const names = new ReplicaNames(dotsOf(versions));
   const texts = textsOf(versions);
   const document = conflictDocument(
@@ -319,22 +325,25 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
   let keep = false;
   const reject = (why: string): Choice => {
     keep = existsSync(path) && !['', document].includes(readFileSync(path, 'utf8').trimStart());
-    terminal.err(`${why}${keep ? `; your text is kept in ${path}` : ''}\n`);
+    terminal.err(`${why}${keep ? `; your text is saved in ${path}` : ''}\n`);
     return { kind: 'none' };
   };
   try {
     writeFileSync(path, document, { mode: 0o600 });
-    // Through the shell, as git does: $EDITOR may hold arguments ("code --wait").
+    // Use a shell, as git does, because $EDITOR may include arguments ("code --wait").
     const result = spawnSync('/bin/sh', ['-c', `${editor} "$1"`, 'sh', path], { stdio: 'inherit' });
     if (result.error !== undefined) throw new UsageError(`${editor}: ${result.error.message}`);
-    if (result.status !== 0) return reject(`${editor} ended with ${result.status ?? result.signal}`);
-    if (!existsSync(path)) return reject(`${editor} left no file`);
+    if (result.status !== 0) return reject(`${editor} exited with ${result.status ?? result.signal}`);
+    if (!existsSync(path)) return reject(`${editor} removed the file`);
     // Some editors put a byte-order mark before the first marker, or save in the encoding of the system.
     const text = decodeText(readFileSync(path))?.replace(/^\ufeff/, '');
-    if (text === undefined) return reject('the result is not valid UTF-8: have the editor save it so');
-    if (hasConflictMarkers(text, texts)) return reject('the markers <<<<<<< and >>>>>>> are still there');
+    if (text === undefined) return reject('the result is not valid UTF-8: set your editor to save as UTF-8');
+    if (hasConflictMarkers(text, texts))
+      return reject('the result still contains the conflict markers <<<<<<< or >>>>>>>');
     if (text.trim() === '' && !allowEmpty)
-      return reject('the result is empty; to store it give --allow-empty, to delete the key kindred delete');
+      return reject(
+        'the result is empty; use --allow-empty to store it, or "kindred delete" to delete the key',
+      );
     return merged(text, versions);
   } finally {
     if (!keep) rmSync(folder, { recursive: true, force: true });

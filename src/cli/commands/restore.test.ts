@@ -1,4 +1,4 @@
-/** What `kindred restore` and `import` say when they end early or may not do everything, against a node that answers as the test says. */
+/** Tests the output of interrupted and partly rejected restores and imports, against a scripted node. */
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,11 +23,11 @@ const directory = mkdtempSync(join(tmpdir(), 'kindred-restore-'));
 const names = ['carts', 'users'];
 let server: Server;
 let endpoint: string;
-/** Buckets of the cluster. */
+/** The buckets that exist in the cluster. */
 let present: { name: string; conflict_policy?: string }[];
 let created: string[];
 let imported: string[];
-/** What a record of this bucket meets. */
+/** How the node responds to the records of each bucket. */
 let fate: Record<string, 'silence' | 'refusal'>;
 
 beforeAll(async () => {
@@ -80,7 +80,7 @@ function linesOf(bucket: string): string[] {
   return ['YQ==', 'Yg=='].map((key) => JSON.stringify({ key: { bucket, key } }));
 }
 
-/** A backup with two records in each bucket. */
+/** Creates a backup with two records in each bucket. */
 function backup(name: string, more: Partial<BackupManifest> = {}): string {
   const folder = join(directory, name);
   mkdirSync(folder);
@@ -124,13 +124,13 @@ test('Ctrl-C ends a restore with the command for the same buckets', async () => 
   ]);
 });
 
-test('a restore that ends with an error tells what it has done', async () => {
+test('a failed restore reports what it has restored', async () => {
   const folder = backup('refused');
   fate = { users: 'refusal' };
   const { code, out, err } = await run('restore', folder);
   expect([code, out]).toEqual([
     1,
-    'carts: 2 records, already there: 0\nusers: 0 records, already there: 0\n',
+    'carts: 2 records, 0 already present\nusers: 0 records, 0 already present\n',
   ]);
   expect(err).toContain('users-00001.jsonl, line 1: is too old');
   expect(err).toContain('may not write');
@@ -143,7 +143,7 @@ test('a restore that ends with an error tells what it has done', async () => {
   });
 });
 
-test('an import that ends with an error names the records that were refused before', async () => {
+test('a failed import lists the records that were rejected earlier', async () => {
   const file = join(directory, 'users.jsonl');
   writeFileSync(file, linesOf('users').join('\n'));
   fate = { users: 'refusal' };
@@ -156,7 +156,7 @@ test('an import that ends with an error names the records that were refused befo
   });
 });
 
-test('a bucket with another conflict policy is refused before anything is changed', async () => {
+test('rejects a bucket with a different conflict policy before changing anything', async () => {
   const folder = backup('policy');
   present.push({ name: 'users', conflict_policy: 'last-write-wins' });
   const { code, err } = await run('restore', folder);
@@ -165,18 +165,18 @@ test('a bucket with another conflict policy is refused before anything is change
   expect((await run('restore', folder, '--bucket', 'users', '--into', 'users')).code).toBe(0);
 });
 
-test('an old backup of a bucket that exists may bring deleted keys back, and says so', async () => {
-  const warning = 'bucket carts exists, and the backup is of';
+test('warns that restoring an old backup into an existing bucket may bring back deleted keys', async () => {
+  const warning = 'bucket carts already exists, and the backup is from';
   present.push({ name: 'carts', conflict_policy: 'siblings' });
   expect((await run('restore', backup('fresh'))).err).not.toContain(warning);
   const old = backup('old', { begun: new Date(Date.now() - 25 * 3_600_000).toISOString() });
   const { code, err } = await run('restore', old);
   expect([code, err]).toEqual([0, expect.stringContaining(warning)]);
-  expect(err).not.toContain('bucket users exists');
+  expect(err).not.toContain('bucket users already exists');
 });
 
-test('whoever may not restore roles and identities gets everything else', async () => {
+test('restores everything else if the caller may not restore roles and identities', async () => {
   const folder = backup('access', { access: { identities: [{ name: 'ann' }] } });
   const { code, err } = await run('restore', folder);
-  expect([code, err]).toEqual([0, expect.stringContaining('takes the permission administer')]);
+  expect([code, err]).toEqual([0, expect.stringContaining('requires the administer permission')]);
 });

@@ -1,5 +1,3 @@
-/** `kindred restore`: brings a backup back, into the same cluster or another one. */
-
 import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -29,7 +27,6 @@ interface RestoreFlags extends ConnectionFlags {
   readonly into?: string;
 }
 
-/** Adds the command to `program`. */
 export function addRestoreCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -47,16 +44,16 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
   const { client, flags, terminal } = run;
   const { bucket, into, json } = flags;
   const report: RestoreReport = { buckets: [], notes: [] };
-  run.whenUnknown = 'run the command again, which does no harm';
+  run.whenUnknown = 'run the command again; restoring twice is safe';
   run.soFar = () => (report.buckets.length > 0 ? reportJson(report) : undefined);
-  if (into !== undefined && bucket === undefined) throw new UsageError('--into needs --bucket');
+  if (into !== undefined && bucket === undefined) throw new UsageError('--into requires --bucket');
   await rejectFile(directory, flags);
   const manifest = await readManifest(directory);
-  if (manifest === undefined) throw new UsageError(`${directory} has no backup.json: is it a backup?`);
+  if (manifest === undefined) throw new UsageError(`${directory} is not a backup: it has no backup.json`);
   const buckets = manifest.buckets.filter(({ name }) => bucket === undefined || name === bucket);
   if (buckets.length === 0) {
     const names = manifest.buckets.map(({ name }) => name).join(', ');
-    throw new UsageError(`the backup has no bucket ${bucket}, only ${names}`);
+    throw new UsageError(`the backup has no bucket ${bucket}; its buckets are ${names}`);
   }
   await check(run, directory, manifest, buckets);
   if (flags.check === true) {
@@ -64,7 +61,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     const records = buckets.flatMap(({ files }) => files).reduce((sum, file) => sum + file.records, 0);
     run.print(
       { cluster, begun, records, good: true },
-      `good: ${recordsText(records)} of ${cluster}, from ${begun}\n`,
+      `the backup is valid: ${recordsText(records)} from cluster ${cluster}, started at ${begun}\n`,
     );
     return CLIENT_EXIT.ok;
   }
@@ -94,7 +91,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     if (json !== true) tellBuckets(report, terminal);
     if (!isWhole && report.buckets.length > 0)
       run.note(
-        `broken off. Begin again, which does no harm: ${restoreCommand(directory, flags, bucket, into)}`,
+        `interrupted. It is safe to run the restore again: ${restoreCommand(directory, flags, bucket, into)}`,
       );
   }
   if (json === true) terminal.out(`${JSON.stringify(reportJson(report))}\n`);
@@ -109,14 +106,16 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
   if ((await stat(path).catch(() => undefined))?.isFile() !== true) return;
   if (basename(path) === 'backup.json')
     throw new UsageError(
-      `name the backup's directory: ${restoreCommand(dirname(path), flags, flags.bucket, flags.into)}`,
+      `specify the backup's directory: ${restoreCommand(dirname(path), flags, flags.bucket, flags.into)}`,
     );
   throw new UsageError(
     `${path} is a file, but a backup is a directory. To load an export or another data file: ${clusterCommand(flags, 'import', path)}`,
   );
 }
 
-/** Creates what is missing, before any record is sent, because it is quick and may be refused. Throws UsageError and CallFailure. */
+/**
+ * Creates missing buckets and roles before any record is sent, so that a rejection comes early. Throws UsageError and CallFailure.
+ */
 async function prepare(
   client: ClusterClient,
   directory: string,
@@ -127,7 +126,7 @@ async function prepare(
 ): Promise<void> {
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags.into);
-  // Anyone who names the target knows it.
+  // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
   // This comes before the buckets are created, because clients may take locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
@@ -141,25 +140,25 @@ async function prepare(
     if (Object.keys(one.had).length > 0) note(settingsNote(one, flags));
     if (one.exists && (isOld || one.settings['conflict_policy'] === 'linearizable'))
       note(
-        `bucket ${one.name} exists, and the backup is of ${manifest.begun}: keys that were deleted since then may come back`,
+        `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: keys that were deleted since then may reappear`,
       );
   }
   if (flags.bucket !== undefined) return;
   const access = await restoreAccess(client, manifest);
   if (access === 'restored')
     note(
-      'roles and identities are there again, but tokens are in no backup: create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)',
+      'restored roles and identities. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)',
     );
   if (access === 'refused')
     note(
-      'roles and identities stay as they are: restoring them takes the permission administer for all buckets',
+      'roles and identities were not restored, because that requires the administer permission on all buckets',
     );
 }
 
-/** Ordinary buckets remember deletions for a little longer. */
+/** Ordinary buckets keep tombstones for slightly longer than this. */
 const dayMs = 24 * 3_600_000;
 
-/** A policy cannot be changed later, so this has to be known before anything is restored. Throws UsageError. */
+/** A conflict policy can't be changed later, so check it before restoring anything. Throws UsageError. */
 function rejectOtherPolicy(
   { name, exists, had }: PlannedBucket,
   directory: string,
@@ -168,10 +167,10 @@ function rejectOtherPolicy(
   const policy = had['conflict_policy'];
   if (!exists || policy === undefined) return;
   throw new UsageError(
-    `bucket ${name} exists with another conflict_policy than ${policy}, which it had in the backup. Nothing was restored. Choose:
-  for a new cluster: start its nodes again with empty directories, and with "cluster" and "buckets" of ${directory}/backup.json in their configuration files
+    `bucket ${name} already exists, but its conflict_policy is not ${policy} as in the backup. Nothing was restored. Your options are:
+  for a new cluster: restart its nodes with empty data directories, after copying "cluster" and "buckets" from ${directory}/backup.json to their configuration files
   to restore it under another name: ${restoreCommand(directory, flags, name, `${name}-old`)}
-  to merge it all the same: ${restoreCommand(directory, flags, name, name)}`,
+  to merge it anyway: ${restoreCommand(directory, flags, name, name)}`,
   );
 }
 
@@ -187,17 +186,18 @@ function restoreCommand(
 function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: RestoreFlags): string {
   if (!exists) {
     const levels = Object.keys(had).filter((field) => field !== 'replication');
-    const lowered = levels.map((field) => `. Its ${field} was ${had[field]}, and is ${settings[field]} now`);
-    return `bucket ${name} had ${had['replication']} copies of each key, and there are too few nodes for that${lowered.join('')}`;
+    const lowered = levels.map(
+      (field) => `. Its ${field} was lowered from ${had[field]} to ${settings[field]}`,
+    );
+    return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that${lowered.join('')}`;
   }
   if ('conflict_policy' in had)
-    return `bucket ${name} exists with another conflict_policy. In the backup it was ${had['conflict_policy']}`;
+    return `bucket ${name} already exists with a different conflict_policy. In the backup it was ${had['conflict_policy']}`;
   const changes = Object.entries(had).flatMap(([field, value]) => ['--set', `${field}=${value}`]);
   const command = clusterCommand(flags, 'bucket', 'update', name, ...changes);
-  return `bucket ${name} exists, and keeps its settings. For those of the backup: ${command}`;
+  return `bucket ${name} already exists and keeps its current settings. To apply the settings from the backup: ${command}`;
 }
 
-/** What a restore has done so far. */
 interface RestoreReport {
   readonly buckets: RestoredBucket[];
   readonly notes: string[];
@@ -209,7 +209,7 @@ interface RestoredBucket {
   readonly totals: ImportTotals;
 }
 
-/** Throws UsageError for a backup that is not whole. */
+/** Throws UsageError if the backup is incomplete or corrupt. */
 async function check(
   { flags, progress }: CommandRun,
   directory: string,
@@ -220,7 +220,7 @@ async function check(
   if (finished === null && open.length > 0) {
     const again = clusterCommand(flags, 'backup', directory);
     throw new UsageError(
-      `the backup of ${begun} was broken off, and lacks records of ${open.join(', ')}. To finish it: ${again}`,
+      `the backup from ${begun} was interrupted, and is missing records of ${open.join(', ')}. To finish it: ${again}`,
     );
   }
   const problems = await backupProblems(directory, buckets, (name) =>
@@ -228,7 +228,7 @@ async function check(
   );
   progress.clear();
   if (problems.length > 0)
-    throw new UsageError(`the backup is damaged, and nothing was restored:\n  ${problems.join('\n  ')}`);
+    throw new UsageError(`the backup is corrupt, so nothing was restored:\n  ${problems.join('\n  ')}`);
 }
 
 function reportJson({ buckets, notes }: RestoreReport): object {
@@ -243,9 +243,9 @@ function reportJson({ buckets, notes }: RestoreReport): object {
 function tellBuckets({ buckets }: RestoreReport, terminal: Terminal): void {
   for (const { into, totals } of buckets) {
     const { merged, contained, kept, failed, failures } = totals;
-    terminal.out(`${into}: ${recordsText(merged)}, already there: ${grouped(contained)}\n`);
-    if (kept > 0) terminal.err(`${into}: keys that keep a newer value: ${grouped(kept)}\n`);
+    terminal.out(`${into}: ${recordsText(merged)}, ${grouped(contained)} already present\n`);
+    if (kept > 0) terminal.err(`${into}: keys that kept a newer value: ${grouped(kept)}\n`);
     for (const failure of failures) terminal.err(`${failure}\n`);
-    if (failed > 0) terminal.err(`${into}: not restored: ${recordsText(failed)}\n`);
+    if (failed > 0) terminal.err(`${into}: failed to restore ${recordsText(failed)}\n`);
   }
 }

@@ -9,14 +9,14 @@ const row = (key: string, result?: object): object => ({
   result,
 });
 
-test('scan prints a key a line, and goes on behind the last message when a node ends it', async () => {
+test('scan prints one key per line, and resumes after the last message if a node ends the stream', async () => {
   node.responses.scan = ({ resumeToken }) =>
     resumeToken.length === 0
       ? [{ rows: [row('a'), row('b\n')], resumeToken: bytes('first') }]
       : [{ rows: [row('c')], resumeToken: bytes('end'), done: true }];
   const result = await run(['scan', '--prefix', 'x/', '--start', 'x/1', '--end', 'x/9', '-b', 'shop']);
   expect([result.code, result.out]).toEqual([0, 'a\n"b\\n"\nc\n']);
-  expect(result.err).toContain('1 keys in quotes');
+  expect(result.err).toContain('1 key is quoted');
   expect(node.asked.scans.map(({ resumeToken }) => Buffer.from(resumeToken).toString())).toEqual([
     '',
     'first',
@@ -27,7 +27,7 @@ test('scan prints a key a line, and goes on behind the last message when a node 
   });
 });
 
-test('scan prints the group before its key, unless --group says it', async () => {
+test('scan prints the group before each key, except with --group', async () => {
   const key = { bucket: 'default', group: bytes('g'), groupKey: bytes('k') };
   const rows = [{ key }, row('k'), row('g k')];
   node.responses.scan = () => [{ rows, resumeToken: bytes('end'), done: true }];
@@ -40,17 +40,17 @@ test('scan prints the group before its key, unless --group says it', async () =>
   expect((await run(['scan', '--values', '--group', 'g'])).out).toBe('"k": "red"\n');
 });
 
-test('scan --limit ends there, and says how to go on', async () => {
+test('scan --limit stops at the limit, and prints how to resume', async () => {
   node.responses.scan = () => [{ rows: [row('a'), row('b')], resumeToken: bytes('xxx') }];
   const result = await run(['scan', '--limit', '2', '--values', '--hex', '--prefix', '61']);
   expect(result.code).toBe(0);
   expect(result.err).toMatch(
-    /To go on from here: kindred scan --prefix 61 --limit 2 --values --hex .*--resume eHh4\n/,
+    /To resume: kindred scan --prefix 61 --limit 2 --values --hex .*--resume eHh4\n/,
   );
   expect(node.asked.scans).toMatchObject([{ limit: 2, content: Content.CONTENT_VERSIONS }]);
 });
 
-test('scan --reverse asks for the last keys of a group first, and so does the command that goes on', async () => {
+test('scan --reverse requests reverse order, and so does the command that resumes it', async () => {
   node.responses.scan = () => [{ rows: [row('b')], resumeToken: bytes('xxx') }];
   const result = await run(['scan', '--group', 'g', '--reverse', '--limit', '1']);
   expect(result.err).toMatch(/kindred scan --group g --limit 1 --reverse .*--resume eHh4\n/);
@@ -87,11 +87,11 @@ test('count prints a number, and its progress on a terminal', async () => {
   ];
   const result = await run(['count'], { terminal: true });
   expect(result.out).toBe('1234567\n');
-  expect(result.err).toContain(' 50 %  1,234,567 keys');
+  expect(result.err).toContain(' 50%  1,234,567 keys');
   expect(node.asked.scans[0]?.content).toBe(Content.CONTENT_COUNT);
   expect((await run(['count', '--json'])).json()).toMatchObject({ done: true, keys: 1_234_567 });
 });
 
-test('a scan that no node takes fails at once', async () => {
+test('a scan fails immediately if no node accepts it', async () => {
   expect((await run(['scan', '-e', '127.0.0.1:1'])).code).toBe(1);
 });

@@ -1,5 +1,3 @@
-/** `kindred scan` and `kindred count`: find keys, or count them. */
-
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import { ScanRequest, ScanRequest_Content, type ScanRow } from '../../gen/kindred/v1/kv.ts';
@@ -42,7 +40,6 @@ interface ScanFlags extends RangeFlags, StrengthFlags {
 
 const noBytes = new Uint8Array(0);
 
-/** Adds both commands to `program`. */
 export function addScanCommands(program: Command, context: CommandContext): void {
   addRangeOptions(
     program
@@ -107,17 +104,16 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
     else if (name === 'count') run.note(`${grouped(keys)} keys so far`);
     if (lines.quoted > 0)
       run.note(
-        `${grouped(lines.quoted)} keys in quotes or 0x are no plain text: --hex prints all keys alike`,
+        `${grouped(lines.quoted)} ${lines.quoted === 1 ? 'key is' : 'keys are'} quoted or shown as 0x... instead of as plain text. Use --hex to print all keys in one format`,
       );
-    if (!done && resumeToken !== '')
-      run.note(`To go on from here: ${resumeCommand(name, flags, resumeToken)}`);
+    if (!done && resumeToken !== '') run.note(`To resume: ${resumeCommand(name, flags, resumeToken)}`);
   });
   return done || keys === flags.limit ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
 function requestOf(name: 'scan' | 'count', flags: ScanFlags): ScanRequest {
   if (flags.reverse === true && flags.group === undefined)
-    throw new UsageError('--reverse needs --group: other keys come in no useful order');
+    throw new UsageError('--reverse requires --group, because keys are sorted only within a group');
   return ScanRequest.create({
     range: rangeOf(flags),
     content: contentOf(name, flags),
@@ -150,9 +146,8 @@ function resumeCommand(name: string, flags: ScanFlags, token: string): string {
   return clusterCommand(flags, name, ...range, ...others, '--resume', token);
 }
 
-/** A line for each key. */
 class RowLines {
-  /** How many keys had to be quoted. */
+  /** The number of keys that had to be quoted. */
   quoted = 0;
   readonly #terminal: Terminal;
   readonly #flags: ScanFlags;
@@ -168,8 +163,7 @@ class RowLines {
 
   #line({ key, result }: ScanRow): string {
     const { group = noBytes, groupKey = noBytes, key: plainKey = noBytes } = key ?? {};
-    // With --group all keys have the same group. Otherwise the group stands before each key, so that nobody takes it for a key
-    // without one.
+    // Without --group, print the group before each key, so that it can't be mistaken for a key without a group.
     const names =
       this.#flags.groups === true
         ? [group]
@@ -187,7 +181,7 @@ class RowLines {
       );
       return `${shown.join(' ')}: ${values}`;
     }
-    // No name has a tab in it that is not in quotes.
+    // A tab is a safe separator, because names that contain one are quoted.
     if (encoding !== 'text') return names.map((bytes) => formatBytes(bytes, encoding)).join('\t');
     const texts = names.map(plainTextOf);
     if (texts.includes(undefined)) this.quoted++;
@@ -195,7 +189,7 @@ class RowLines {
   }
 }
 
-/** `undefined`: it would not be one word of one line. */
+/** Returns undefined if the bytes can't be printed as one field of a tab-separated line. */
 function plainTextOf(bytes: Uint8Array): string | undefined {
   const text = decodeText(bytes);
   return text !== undefined && isPlainText(text) && !/[\n\t]/.test(text) ? text : undefined;

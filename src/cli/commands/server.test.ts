@@ -6,7 +6,7 @@ import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { run } = useScriptedNode();
 
-test('server prints its configuration, and refuses a wrong one with exit code 2', async () => {
+test('server prints its configuration, and rejects an invalid one with exit code 2', async () => {
   const good = await run(['server', '--print-config', '--set', 'timeouts.drain_ms=7', '--data', '/d'], {
     environment: { KINDRED_LOG_LEVEL: 'warn' },
   });
@@ -16,7 +16,7 @@ test('server prints its configuration, and refuses a wrong one with exit code 2'
     storage: { path: '/d' },
     log: { level: 'warn' },
   });
-  // What it prints is a configuration file.
+  // The output is a valid configuration file.
   const folder = mkdtempSync(join(tmpdir(), 'kindred-print-config-'));
   try {
     writeFileSync(join(folder, 'printed.yaml'), good.out);

@@ -1,5 +1,3 @@
-/** `kindred server`: one node in this process, from start to a clean stop. */
-
 import { type Command, Option } from 'commander';
 import { asWritten, type Config, canonicalConfiguration } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
@@ -15,10 +13,9 @@ import type { NodeLog } from '../server/node-log.ts';
 import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
 
-/** After the drain bound, this much is left for closing stores before the process ends all the same. */
+/** The time allowed for closing the stores after the drain deadline, before the process exits anyway. */
 const CLOSE_GRACE_MS = 5000;
 
-/** Adds the command to `program`. */
 export function addServerCommand(program: Command, context: CommandContext): void {
   const command = addServerOptions(
     program
@@ -63,7 +60,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         return;
       }
       if (flags.printConfig === true || flags.printAgreement === true) {
-        // No field of the file, which the text can be used as.
+        // `founding` is not a setting, and the output must be usable as a configuration file.
         const { founding: _, ...config } = loaded.config;
         const text =
           flags.printConfig === true
@@ -73,7 +70,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         for (const warning of loaded.warnings) terminal.err(`warning: ${warning}\n`);
         return;
       }
-      // Storage, gRPC and metrics take a while to load: not for --help, completion or a refused configuration.
+      // Storage, gRPC and metrics are slow to load, so load them only once the node is going to start.
       const { openNodeLog } = await import('../server/node-log.ts');
       const nodeLog = openNodeLog(loaded.config);
       for (const warning of loaded.warnings) nodeLog.log.warn(warning);
@@ -108,7 +105,7 @@ async function runHost(ids: string, { nodes: _, ...flags }: HostFlags, terminal:
 
 type HostFlags = ServerFlags & { readonly nodes?: string };
 
-/** Starts the node and waits until it has stopped, whatever made it stop. Returns the exit code. */
+/** Runs the node until it stops for any reason, and returns the exit code. */
 async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean): Promise<number> {
   tuneGarbageCollection();
   const { log } = nodeLog;
@@ -135,7 +132,7 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
   return await stopNode(node, code, log, config.timeouts.drainMs);
 }
 
-/** The configuration of a member: a node with `--join` waits until it is one. */
+/** Returns the member's configuration. With `--join`, first waits until the node has been added to the cluster. */
 async function memberOf(
   config: Config,
   log: Logger,
@@ -147,24 +144,27 @@ async function memberOf(
   return await joinCluster(config, { log, openHttpPort: startHttp }, givenUp);
 }
 
-/** Why a node that serves stops. */
+/** The reason why a running node stops. */
 type Ending =
   | { readonly kind: 'asked'; readonly signal: string }
-  /** The process that runs the nodes of this host has ended without asking this node to stop. */
+  /** The parent process exited without stopping this node. */
   | { readonly kind: 'abandoned' }
-  /** The cluster has removed the node, which has handed over all that it held. */
+  /** The cluster removed the node after it had transferred all its data. */
   | { readonly kind: 'removed' }
   | { readonly kind: 'failed'; readonly error: Error };
 
-/** Resolves when somebody asks this process to stop, or its parent has ended. */
+/** Resolves on a stop signal, or when the parent process exits. */
 function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
   const { promise, resolve } = Promise.withResolvers<Ending>();
   let signals = 0;
   onStopSignal((signal) => {
     signals++;
-    // systemd signals this process and its parent, which then signals this one. A parent in a hurry kills it.
+    // Under systemd, a child gets two signals: one directly and one from its parent. A parent forces a stop with SIGKILL instead.
     if (signals > 1 && !exitWithParent) {
-      log.warn({ signal }, 'second signal: exiting at once; unfinished requests are lost');
+      log.warn(
+        { signal },
+        'received a second signal: exiting immediately and dropping the requests in flight',
+      );
       process.exit(SERVER_EXIT.killed);
     }
     resolve({ kind: 'asked', signal });
@@ -177,36 +177,39 @@ function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
   return promise;
 }
 
-/**
- * Logs why the node stops. Returns the exit code. It is 0 only when somebody asked, because service managers take 0 for a stop
- * that was wanted.
- */
+/** Logs why the node is stopping, and returns the exit code. Service managers treat 0 as an intentional stop. */
 function tellEnding(log: Logger, end: Ending): number {
   switch (end.kind) {
     case 'asked':
-      log.info({ reason: end.signal }, 'stopping: finishing what is in flight');
+      log.info({ reason: end.signal }, 'stopping: finishing the requests in flight');
       return SERVER_EXIT.ok;
     case 'abandoned':
-      log.warn({ reason: 'the parent process ended' }, 'stopping: finishing what is in flight');
+      log.warn({ reason: 'the parent process exited' }, 'stopping: finishing the requests in flight');
       return SERVER_EXIT.failed;
     case 'removed':
       log.info(
         { reason: 'the node was removed' },
-        'stopping: the cluster has removed this node, and has all its data',
+        'stopping: the cluster has removed this node and has all its data',
       );
       return SERVER_EXIT.ok;
     case 'failed': {
       const code = exitCodeOf(end.error);
-      tellFatal(log, end.error, 'the node has failed and stops', code, 'nothing is acknowledged after this');
+      tellFatal(
+        log,
+        end.error,
+        'the node failed and is stopping',
+        code,
+        'it will acknowledge no more requests',
+      );
       return code;
     }
   }
 }
 
-/** Drains and closes the node. Returns `code`, or another one when stopping fails where all was well before. */
+/** Drains and closes the node. Returns `code`, or a failure code if `code` was 0 and the shutdown fails. */
 async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: number): Promise<number> {
   const tooLong = setTimeout(() => {
-    log.error({ waitedMs: deadlineMs + CLOSE_GRACE_MS }, 'stopping took too long: exiting as it is');
+    log.error({ waitedMs: deadlineMs + CLOSE_GRACE_MS }, 'shutdown timed out: exiting anyway');
     process.exit(code === SERVER_EXIT.ok ? SERVER_EXIT.failed : code);
   }, deadlineMs + CLOSE_GRACE_MS);
   try {
@@ -214,7 +217,7 @@ async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: n
     log.info('stopped');
     return code;
   } catch (error) {
-    log.error({ error }, 'stopping failed');
+    log.error({ error }, 'shutdown failed');
     return code === SERVER_EXIT.ok ? exitCodeOf(error as Error) : code;
   } finally {
     clearTimeout(tooLong);
@@ -223,7 +226,7 @@ async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: n
 
 const CAUSES_MAX = 10;
 
-/** Looks through the causes of an error for what an operator can act on. */
+/** Chooses the exit code by searching the error's causes for one that an operator can act on. */
 export function exitCodeOf(error: Error): number {
   let at: unknown = error;
   for (let depth = 0; depth < CAUSES_MAX && at instanceof Error; depth++) {
@@ -233,7 +236,7 @@ export function exitCodeOf(error: Error): number {
     if (code === 'EADDRINUSE' || code === 'EADDRNOTAVAIL' || code === 'address-unavailable')
       return SERVER_EXIT.portInUse;
     if (at.message.includes('EADDRINUSE')) return SERVER_EXIT.portInUse;
-    // `listen` is refused so for ports below 1024.
+    // `listen` fails this way for privileged ports (below 1024).
     if (code === 'EACCES' && (at as NodeJS.ErrnoException).syscall === 'listen') return SERVER_EXIT.portInUse;
     if (code === 'ENOSPC' || code === 'EROFS' || code === 'EIO') return SERVER_EXIT.storage;
     at = at.cause;
@@ -241,10 +244,7 @@ export function exitCodeOf(error: Error): number {
   return SERVER_EXIT.failed;
 }
 
-/**
- * If an operator can act on the error, its own words are enough. Where in the code it came up matters only for defects and for
- * debugging.
- */
+/** Logs the stack trace only for bugs or at debug level. For an error that an operator can act on, the message is enough. */
 function tellFatal(log: Logger, error: Error, what: string, exitCode: number, advice: string): void {
   if (exitCode === SERVER_EXIT.failed) {
     log.fatal({ error, exitCode }, what);
@@ -252,10 +252,10 @@ function tellFatal(log: Logger, error: Error, what: string, exitCode: number, ad
   }
   const { message } = error;
   log.fatal({ exitCode }, [`${what}: ${message}`, advice].filter((part) => part !== '').join('; '));
-  log.debug({ error }, 'where it failed');
+  log.debug({ error }, 'stack trace of the failure');
 }
 
-/** What to change, where the error itself does not say it. */
+/** Returns advice for a failure to listen, or an empty string for any other error. */
 export function startAdvice(error: Error, config: Config): string {
   if (exitCodeOf(error) !== SERVER_EXIT.portInUse) return '';
   const own = config.members.find((member) => member.id === config.node);
@@ -263,13 +263,12 @@ export function startAdvice(error: Error, config: Config): string {
   const { host } = config.listen;
   const text = textOf(error);
   if (/EADDRNOTAVAIL|ENOTFOUND|EAI_/.test(text))
-    return `${host} is no address of this machine: set listen.host (--listen) to one that is, or to 0.0.0.0`;
+    return `${host} is not an address of this machine: set listen.host (--listen) to a local address or to 0.0.0.0`;
   if (/EACCES/.test(text))
-    return `this user may not listen on one of the ports ${ports}: choose ports from 1024 on for members.${config.node}`;
-  return `one of the ports ${ports} on ${host} is in use; stop what holds it or change the ports of members.${config.node}`;
+    return `this user is not permitted to listen on one of the ports ${ports}: choose ports of 1024 or higher for members.${config.node}`;
+  return `one of the ports ${ports} on ${host} is in use; stop the process that uses it, or change the ports of members.${config.node}`;
 }
 
-/** Codes and messages of an error and its causes. */
 function textOf(error: Error): string {
   const parts: string[] = [];
   let at: unknown = error;

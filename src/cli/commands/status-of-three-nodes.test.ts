@@ -1,4 +1,4 @@
-/** `kindred status` against nodes that say what a test tells them. */
+/** Tests `kindred status` against scripted nodes. */
 
 import { PassThrough } from 'node:stream';
 import { Status as Code, createServer, type Server, ServerError } from 'nice-grpc';
@@ -10,7 +10,7 @@ import { runKindred } from '../program.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;
 
-/** n1 and n2 see n3 failed; n3 hears, and answers nothing. */
+/** n1 and n2 see n3 as failed. n3 accepts requests but never responds. */
 const servers: Server[] = [];
 const addresses: string[] = [];
 const gauges: Record<string, Record<string, number>> = {
@@ -35,7 +35,7 @@ async function listen(id: string): Promise<void> {
       );
       return { topology: { clusterId: 'c', epoch: 1, hash: '', nodes } };
     },
-    // biome-ignore lint/correctness/useYield: never asked
+    // biome-ignore lint/correctness/useYield: never called
     async *watchTopology() {
       throw new ServerError(Code.UNIMPLEMENTED, '');
     },
@@ -80,16 +80,16 @@ async function run(isTerminal: boolean, ...args: readonly string[]) {
   return { code: await runKindred(args, terminal, { version: '1' }), ...said };
 }
 
-test('a peer that is not up is one line with all who see it so, and whoever waits is told for whom', async () => {
+test('prints one line for a failed peer with its observers, and shows which node it is waiting for', async () => {
   const { code, out, err } = await run(true, 'status');
   expect(code).toBe(1);
   expect(out).toContain('! n3 is failed: both channels of n1 are broken (seen by n1, n2)\n');
   expect(out.match(/n3 is failed/g)).toHaveLength(1);
-  expect(out).toContain('! n1: the disk of n1 is slow\n! n2: the disk of n2 is slow\n! n3: does not answer');
+  expect(out).toContain('! n1: the disk of n1 is slow\n! n2: the disk of n2 is slow\n! n3: request failed');
   expect(err).toBe('\r\u001b[Kwaiting for n3 ...\r\u001b[K');
 });
 
-test('what is switched off or has not happened is said, and nothing is measured of the failed', async () => {
+test('shows disabled and pending anti-entropy, and no measurements for a failed node', async () => {
   const { out, err } = await run(false, 'status');
   expect(err).toBe('');
   const row = (id: string): string => out.split('\n').find((line) => line.startsWith(`${id} `)) ?? '';
@@ -97,15 +97,15 @@ test('what is switched off or has not happened is said, and nothing is measured 
   expect(row('n2')).toMatch(/ 3ms .* not yet *$/);
   expect(row('n3')).toMatch(/ failed .* - +- *$/);
   expect(row('n3')).not.toContain('3ms');
-  expect(out).toMatch(/n1 sees +up 0, clock 3ms +failed 9\.5\n/);
+  expect(out).toMatch(/n1 sees +up 0, skew 3ms +failed 9\.5\n/);
 });
 
-test('an interval of nothing is refused in plain words', async () => {
+test('rejects a zero interval', async () => {
   for (const text of ['0', '0s']) {
     const { code, err } = await run(false, 'status', '--watch', text);
     expect([code, err]).toEqual([
       2,
-      `error: --watch is "${text}", but must be longer than nothing: 500ms, 2s. Without a time it is every 2s\n`,
+      `error: --watch is "${text}", but must be greater than zero, such as 500ms or 2s (default: 2s)\n`,
     ]);
   }
 });

@@ -6,26 +6,26 @@ import { watchStatus } from './status.ts';
 
 const { node, run } = useScriptedNode();
 
-test('status shows the nodes, and what somebody should look at', async () => {
+test('status shows the nodes and their alarms', async () => {
   const status = await run(['status']);
   expect(status.code).toBe(1);
   expect(status.out).toContain('1 of 2 nodes up');
   expect(status.out).toContain('! n1: disk is 95 % full');
-  expect(status.out).toContain('! n2: does not answer here');
-  expect(status.out).toMatch(/compared +leads +certificate\n(.|\n)*12 +200d/);
+  expect(status.out).toContain('! n2: request failed');
+  expect(status.out).toMatch(/synced +leads +certificate\n(.|\n)*12 +200d/);
   expect(status.out).toContain(
-    '! other machines may speak plain text with n1: whoever reaches the ports can',
+    '! plaintext ports are open to other machines on n1: anyone who can reach them can',
   );
   expect((await run(['status', '--json'])).json()).toMatchObject({
     healthy: false,
     nodes: [{ gauges: { stored_bytes: 7 }, sees: [{ id: 'n2', state: 'failed', phi: 9.5 }] }, { sees: [] }],
   });
-  // What was measured of a clock before the failure is not shown.
+  // The clock skew from before the failure is not shown.
   expect(status.out).toMatch(/n1 sees +failed 9\.5\n/);
   expect(status.out).toContain('! n2 is failed (seen by n1)\n');
 });
 
-test('status --watch goes on when nobody answers, and ends with the last word', async () => {
+test('status --watch continues if no node responds, and returns the last exit code', async () => {
   const printed: string[] = [];
   const terminal = {
     stdin: new PassThrough(),

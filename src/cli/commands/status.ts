@@ -1,5 +1,3 @@
-/** `kindred status`: all nodes, how each of them sees the others, and what needs attention. */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { escapeControls } from '../../core/control-characters.ts';
@@ -22,15 +20,14 @@ import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '.
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface StatusFlags extends ConnectionFlags {
-  /** `true`: without an interval. */
+  /** `true` if the option was given without an interval. */
   readonly watch?: string | true;
 }
 
 const watchMsDefault = 2_000;
-/** Larger clusters get no table of how each node sees each other, because it would be too wide. */
+/** Larger clusters don't get the matrix of peer states, because it would be too wide. */
 const matrixNodesMax = 12;
 
-/** Adds the command to `program`. */
 export function addStatusCommand(program: Command, context: CommandContext): void {
   addConnectionOptions(
     program
@@ -53,8 +50,8 @@ async function status({ client, flags, terminal }: CommandRun<StatusFlags>): Pro
 }
 
 /**
- * Shows the status again and again: in place on a terminal, else one below the other. When no endpoint answers, it says so and asks
- * again. Tests give a number of `rounds`; otherwise this never ends. Returns the last exit code.
+ * Refreshes the status, in place on a terminal, and keeps trying if no endpoint responds. Runs forever unless a test sets `rounds`,
+ * in which case it returns the last exit code.
  */
 export async function watchStatus(
   client: ClusterClient,
@@ -82,7 +79,7 @@ export async function watchStatus(
 function parseInterval(text: string): number {
   if (/^[0.]+(ms|s|m|h|d)?$/.test(text)) {
     throw new UsageError(
-      `--watch is "${text}", but must be longer than nothing: 500ms, 2s. Without a time it is every 2s`,
+      `--watch is "${text}", but must be greater than zero, such as 500ms or 2s (default: 2s)`,
     );
   }
   const intervalMs = parseDurationMs(text, '--watch');
@@ -91,7 +88,7 @@ function parseInterval(text: string): number {
   return intervalMs;
 }
 
-/** Asks for the status. On a terminal it shows which nodes have not answered yet. */
+/** Fetches the status. On a terminal, shows which nodes haven't responded yet. */
 async function askStatus(
   client: ClusterClient,
   flags: ConnectionFlags,
@@ -129,7 +126,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
     node.address,
     node.zone,
     colored(node.state, node.state, colors),
-    `${(node.ownedFraction * 100).toFixed(1)} %`,
+    `${(node.ownedFraction * 100).toFixed(1)}%`,
     node.version || '-',
     node.upSince === null ? '-' : formatDurationMs(Date.now() - Date.parse(node.upSince)),
     node.clockSkewMs === null || node.state === 'failed' ? '-' : formatDurationMs(node.clockSkewMs),
@@ -141,12 +138,12 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
   const notes = [
     ...peerProblems(nodes),
     ...nodes.flatMap((node) => [
-      ...(node.error === null ? [] : [`${node.id}: does not answer here: ${node.error}`]),
+      ...(node.error === null ? [] : [`${node.id}: request failed: ${node.error}`]),
       ...otherAlarms(node).map((alarm) => `${node.id}: ${alarm}`),
     ]),
   ];
   return [
-    `cluster ${report.clusterId}, layout ${report.layoutVersion}: ${up} of ${nodes.length} nodes up, as ${report.seenFrom} sees it\n`,
+    `cluster ${report.clusterId}, map version ${report.layoutVersion}: ${up} of ${nodes.length} nodes up, as seen by ${report.seenFrom}\n`,
     plainTable(
       [...columnNames, ...(hasLeaders ? ['leads'] : []), ...(hasCertificates ? ['certificate'] : [])],
       rows,
@@ -160,41 +157,39 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
 
 const columnNames = [
   'node',
-  'clients',
+  'address',
   'zone',
   'state',
   'owns',
   'version',
-  'up',
-  'clock',
+  'uptime',
+  'skew',
   'hints',
-  'compared',
+  'synced',
 ];
 
-/** How long the certificate of this node is valid. */
 function certificateText({ gauges }: NodeReport): string {
   const days = gauges['certificate_days_left'];
   return days === undefined ? '-' : `${days}d`;
 }
 
-/** A warning and not an alarm, because clusters without TLS have to run like this. */
+/** This is a warning rather than an alarm, because it is normal for a cluster without TLS. */
 function plainTextNote(nodes: readonly NodeReport[], colors: Colors): string {
   const open = nodes.filter(({ gauges }) => (gauges['plain_ports'] ?? 0) > 0).map(({ id }) => id);
   if (open.length === 0) return '';
   return (
-    `${colors.yellow('!')} other machines may speak plain text with ${open.join(', ')}: whoever reaches the ports can read and ` +
-    'change everything (docs/operating/security.md)\n'
+    `${colors.yellow('!')} plaintext ports are open to other machines on ${open.join(', ')}: anyone who can reach them can read and ` +
+    'change all data (docs/operating/security.md)\n'
   );
 }
 
-/** The hints that this node keeps for others. */
 function hintsText({ gauges }: NodeReport): string {
   const pending = gauges['hints_pending'];
   if (pending === undefined) return '-';
   return pending === 0 ? '0' : `${pending} (${bytesText(gauges['hint_bytes'] ?? 0)})`;
 }
 
-/** The longest time since a peer last compared equal with this node. */
+/** Returns the time since the last anti-entropy exchange with the least recently synced peer. */
 function comparedText({ gauges }: NodeReport): string {
   const intervalMs = gauges['comparison_interval_ms'];
   const oldestMs = gauges['comparison_oldest_ms'];
@@ -203,7 +198,7 @@ function comparedText({ gauges }: NodeReport): string {
   return intervalMs === undefined ? '-' : 'not yet';
 }
 
-/** One line for each node that others do not see as up. It names these others, and the reason that the first of them gave. */
+/** Returns a line for each node that some peers don't see as up, with those peers and the first one's reason. */
 function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
   return nodes.flatMap(({ id }) => {
     const states = new Map<string, { readonly reason: string; readonly seenBy: string[] }>();
@@ -223,7 +218,7 @@ function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
   });
 }
 
-/** The alarms of a node without those that `peerProblems` shows already. */
+/** Returns the node's alarms, except those that `peerProblems` already shows. */
 function otherAlarms({ alarms, sees }: NodeReport): readonly string[] {
   const told = sees.filter(({ state }) => state !== 'up').map(({ id }) => id);
   return alarms.filter(
@@ -246,11 +241,11 @@ function whoSeesWhom(nodes: readonly NodeReport[], colors: Colors, columns: numb
   return `\n${plainTable(['', ...nodes.map(({ id }) => id)], rows, columns)}`;
 }
 
-/** `up 0.2, 130ms ago, clock 3ms`: state and phi, time since the last heartbeat, and how far the clock of the peer is ahead. */
+/** Formats the state, phi, time since the last heartbeat, and the peer's clock skew: `up 0.2, 130ms ago, skew 3ms`. */
 function peerText({ state, phi, lastHeartbeatAgoMs, clockSkewMs }: PeerReport): string {
   const parts = [`${state} ${phi < 0.05 ? '0' : phi.toFixed(1)}`];
   if (lastHeartbeatAgoMs !== null) parts.push(`${formatDurationMs(lastHeartbeatAgoMs)} ago`);
-  if (clockSkewMs !== null && state !== 'failed') parts.push(`clock ${formatDurationMs(clockSkewMs)}`);
+  if (clockSkewMs !== null && state !== 'failed') parts.push(`skew ${formatDurationMs(clockSkewMs)}`);
   return parts.join(', ');
 }
 

@@ -1,5 +1,3 @@
-/** `kindred token`: tokens with which programs and people show who they are. */
-
 import type { Command } from 'commander';
 import { AccessServiceDefinition, type AccessToken } from '../../gen/kindred/v1/access.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
@@ -17,7 +15,6 @@ interface CreateFlags extends ConnectionFlags {
   readonly ttl?: string;
 }
 
-/** Adds the command to `program`. */
 export function addTokenCommand(program: Command, context: CommandContext): void {
   const token = program.command('token').description('create, list and revoke access tokens');
   addConnectionOptions(
@@ -41,7 +38,7 @@ export function addTokenCommand(program: Command, context: CommandContext): void
       .argument('<id>', 'token ID from "kindred token list"'),
   ).action(
     clientAction(context, (run, id: string) =>
-      changeAccess(run, { $case: 'revokeToken', value: id }, `there is no token ${id} any more`),
+      changeAccess(run, { $case: 'revokeToken', value: id }, `revoked token ${id}`),
     ),
   );
 }
@@ -49,7 +46,7 @@ export function addTokenCommand(program: Command, context: CommandContext): void
 async function createToken(run: CommandRun<CreateFlags>, identity: string): Promise<void> {
   const { client, flags } = run;
   const { id, text, hash } = newToken();
-  run.whenUnknown = `revoke it, and create another: ${clusterCommand(flags, 'token', 'revoke', id)}`;
+  run.whenUnknown = `revoke the token, then create a new one: ${clusterCommand(flags, 'token', 'revoke', id)}`;
   const ttlMs = flags.ttl === undefined ? undefined : parseDurationMs(flags.ttl, '--ttl');
   const expireTime = ttlMs === undefined ? undefined : timestampOf((Date.now() + ttlMs) * 1000);
   const change = {

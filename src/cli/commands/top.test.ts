@@ -10,7 +10,7 @@ class BusyNode {
   readonly id: string;
   readonly server = createServer();
   address = '';
-  /** What it is busy with. `undefined`: it fails. */
+  /** The node's hot spots, or undefined to make the call fail. */
   spots: Partial<GetHotSpotsResponse> | undefined;
 
   constructor(id: string) {
@@ -29,7 +29,7 @@ beforeAll(async () => {
   for (const node of nodes) {
     node.server.add(TopologyServiceDefinition, {
       getTopology: async () => ({ topology: { nodes: nodes.map(({ id, address }) => ({ id, address })) } }),
-      // biome-ignore lint/correctness/useYield: never asked
+      // biome-ignore lint/correctness/useYield: never called
       async *watchTopology() {
         throw new ServerError(Code.UNIMPLEMENTED, '');
       },
@@ -77,7 +77,7 @@ const keyOf = (key: string, operationsPerSecond: number) => ({
   operationsPerSecond,
 });
 
-test('the keys of all nodes are added up, the hottest first', async () => {
+test('sums the keys of all nodes, hottest first', async () => {
   const group = {
     bucket: 'carts',
     key: Buffer.of(),
@@ -94,19 +94,19 @@ test('the keys of all nodes are added up, the hottest first', async () => {
   second.spots = { period, operationsPerSecond: 400, read: [keyOf('all', 60)], callers: [] };
   const { exit, out } = await top('--count', '2');
   expect(exit).toBe(0);
-  expect(out).toContain('1,000 operations a second');
-  expect(out).toMatch(/keys read\n150 +15\.0 % +default "all"\n100 +10\.0 % +default "one"\n/);
-  expect(out).toMatch(/keys written\n10 +1\.0 % +carts "user\/7" "a"\n/);
-  expect(out).toMatch(/clients\n600 +60\.0 % +10\.0\.0\.9\n/);
+  expect(out).toContain('1,000 operations per second');
+  expect(out).toMatch(/keys read\n150 +15\.0% +default "all"\n100 +10\.0% +default "one"\n/);
+  expect(out).toMatch(/keys written\n10 +1\.0% +carts "user\/7" "a"\n/);
+  expect(out).toMatch(/clients\n600 +60\.0% +10\.0\.0\.9\n/);
   const [hottest] = JSON.parse((await top('--json')).out).read;
   expect(hottest).toEqual({ key: { bucket: 'default', base64: 'YWxs', text: 'all' }, perSecond: 150 });
 });
 
-test('a node that does not answer is named, and one that has just begun says so', async () => {
+test('reports a node that does not respond and a node that has just started', async () => {
   first.spots = {};
   second.spots = undefined;
   const { exit, out } = await top();
   expect(exit).toBe(1);
   expect(out).toContain('no node has been up for ten seconds');
-  expect(out).toContain('n2: does not answer here');
+  expect(out).toContain('n2: request failed');
 });

@@ -1,5 +1,3 @@
-/** `kindred top`: the keys and callers that keep the nodes busy. */
-
 import type { Command } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
@@ -23,12 +21,11 @@ interface TopFlags extends ConnectionFlags {
 }
 
 const countDefault = 10;
-/** As many as nodes tell. */
+/** The most entries that a node returns. */
 const askedMax = 100;
 
 type Responses = readonly NodeResponse<GetHotSpotsResponse>[];
 
-/** Adds the command to `program`. */
 export function addTopCommand(program: Command, context: CommandContext): void {
   addNodeOption(addConnectionOptions(program.command('top').description('show the busiest keys and clients')))
     .option('--count <number>', 'number of entries in each list', parseCount, countDefault)
@@ -37,7 +34,7 @@ export function addTopCommand(program: Command, context: CommandContext): void {
 
 async function top(run: CommandRun<TopFlags>): Promise<number> {
   const { client, flags } = run;
-  // A key that is hot on all nodes may be the last one on each.
+  // Request the maximum, because a key that is hot cluster-wide may rank low on each node.
   const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
     node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
   );
@@ -53,14 +50,13 @@ interface Spot<What> {
 
 interface Spots {
   readonly perSecond: number;
-  /** Whether a node has been up for long enough. */
+  /** True if at least one node has been up long enough to report rates. */
   readonly isKnown: boolean;
   readonly read: readonly Spot<Key>[];
   readonly written: readonly Spot<Key>[];
   readonly callers: readonly Spot<string>[];
 }
 
-/** What all nodes say together. */
 function joined(responses: Responses, count: number): Spots {
   const all = responses.flatMap((one) => (one.kind === 'answer' ? [one.response] : []));
   const keys = (of: (response: GetHotSpotsResponse) => GetHotSpotsResponse['read']): readonly Spot<Key>[] =>
@@ -105,17 +101,17 @@ function textOf(spots: Spots, responses: Responses): string {
   const notes = failureLines(responses);
   if (!spots.isKnown) return ['no node has been up for ten seconds yet\n', ...notes].join('');
   const rateText = (perSecond: number): string => grouped(Math.round(perSecond));
-  const shareText = (perSecond: number): string => `${((100 * perSecond) / spots.perSecond).toFixed(1)} %`;
+  const shareText = (perSecond: number): string => `${((100 * perSecond) / spots.perSecond).toFixed(1)}%`;
   const table = <What>(title: string, rows: readonly Spot<What>[], text: (what: What) => string): string =>
     rows.length === 0
       ? ''
       : `${plainTable(
-          ['a second', 'of all', title],
+          ['ops/s', 'share', title],
           rows.map(({ what, perSecond }) => [rateText(perSecond), shareText(perSecond), text(what)]),
         )}\n`;
   const where = (key: Key): string => `${key.bucket} ${keyText(key)}`;
   return [
-    `${rateText(spots.perSecond)} operations a second in the last ten seconds, by a sample\n\n`,
+    `${rateText(spots.perSecond)} operations per second over the last ten seconds (sampled)\n\n`,
     table('keys read', spots.read, where),
     table('keys written', spots.written, where),
     table('clients', spots.callers, (name) => name || '-'),

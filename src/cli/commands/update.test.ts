@@ -34,7 +34,7 @@ test('update sends all changes together, and prints the new value', async () => 
   ]);
 });
 
-test('an update with a request id of the user may be a retry, and --json shows all', async () => {
+test('an update with --request-id is marked as a retry, and --json prints all fields', async () => {
   const id = '00112233445566778899aabbccddeeff';
   const result = await run(['update', 'k', '--count', '1', '--request-id', id, '--json']);
   expect(result.json()).toMatchObject({
@@ -46,7 +46,7 @@ test('an update with a request id of the user may be a retry, and --json shows a
 });
 
 test.each([
-  [[], 'say what to change'],
+  [[], 'specify a change'],
   [['--count', '1.5'], '--count is "1.5"'],
   [['--count-up', 'x'], '--count-up is "x"'],
   [['--count', '9223372036854775808'], 'to 9223372036854775807'],
@@ -55,7 +55,7 @@ test.each([
   [['--count-up', '-1'], 'from 0 to 18446744073709551615'],
   [['--count-up', '18446744073709551616'], 'from 0 to 18446744073709551615'],
   [['--flag', 'true'], 'on or off'],
-])('update refuses %j', async (flags, problem) => {
+])('update rejects %j', async (flags, problem) => {
   const result = await run(['update', 'k', ...flags]);
   expect([result.code, result.err]).toEqual([2, expect.stringContaining(problem)]);
   expect(node.asked.updates).toEqual([]);

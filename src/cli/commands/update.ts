@@ -1,4 +1,4 @@
-/** `kindred update`: changes a value that merges by itself. All changes of one call are made together, to one field. */
+/** `kindred update` changes a CRDT. All changes of one command apply together, to one field. */
 
 import type { Command } from 'commander';
 import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
@@ -38,7 +38,6 @@ interface UpdateFlags extends WriteFlags {
 
 type Action = NonNullable<Change['change']>;
 
-/** Adds the command to `program`. */
 export function addUpdateCommand(program: Command, context: CommandContext): void {
   addWriteOptions(
     program
@@ -93,7 +92,8 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
     report: writeReportJson(report),
   };
   run.print(json, () => {
-    if (value === undefined) run.note('changed; the value is too large for the answer: kindred get shows it');
+    if (value === undefined)
+      run.note('updated; the new value is too large for the response. Read it with "kindred get"');
     else for (const line of mergedLines(value)) terminal.out(`${line}\n`);
     if (terminal.errIsTerminal && report !== undefined) run.note(writeReportText(report));
   });
@@ -126,7 +126,7 @@ function changesOf(flags: UpdateFlags): Change[] {
   if (once.add.length + once.remove.length > 0) actions.push({ $case: 'onceSet', value: once });
   if (flags.remove === true) actions.push({ $case: 'remove', value: true });
   if (actions.length === 0)
-    throw new UsageError('say what to change: --count 1, --add MEMBER, ... (--help tells more)');
+    throw new UsageError('specify a change, such as --count 1 or --add MEMBER (see --help)');
   return actions.map((change) => ({ path: [...flags.field], change }));
 }
 

@@ -19,7 +19,7 @@ const change = (key: string, state: object): object => ({
 });
 const deleted = { state: GetResponse_State.STATE_ABSENT, versions: [], context: bytes('context!') };
 
-test('watch prints a line for each change, and goes on behind the last message when the node ends it', async () => {
+test('watch prints one line per change, and resumes after the last message if the node ends the stream', async () => {
   node.responses.watch = ({ resumeToken }) =>
     resumeToken.length === 0
       ? [
@@ -37,7 +37,7 @@ test('watch prints a line for each change, and goes on behind the last message w
   expect(result.out).toBe(
     '"a": "red"\n"b": "milk\\neggs\\n" | "milk\\nbread and butter\\n"\n"a": (deleted)\n',
   );
-  expect(result.err).toBe('gap: changes may be missing here\n');
+  expect(result.err).toBe('gap: changes may have been missed\n');
   expect(result.code).toBe(0);
   expect(node.asked.watches.map(({ resumeToken }) => Buffer.from(resumeToken).toString())).toEqual([
     '',
@@ -49,7 +49,7 @@ test('watch prints a line for each change, and goes on behind the last message w
   });
 });
 
-test('watch of a bucket prints a key with a group behind its group, and a watch of the group without', async () => {
+test('watch prints the group before each key, except with --group', async () => {
   const key = { bucket: 'default', group: bytes('ann'), groupKey: bytes('1') };
   node.responses.watch = () => [{ changes: [{ key, state: found('red') }], resumeToken: bytes('t') }];
   expect((await run(['watch', '--count', '1'])).out).toBe('"ann" "1": "red"\n');
@@ -78,7 +78,7 @@ test('watch --json prints each message on a line', async () => {
   expect(node.asked.watches).toMatchObject([{ includeCurrent: true, resumeToken: bytes('xxx') }]);
 });
 
-test('watch waits until its output is taken before it looks at the next message', async () => {
+test('watch waits for its output to drain before it reads the next message', async () => {
   node.responses.watch = () => [
     { changes: [change('a', found('red'))] },
     { changes: [change('a', deleted)] },
@@ -92,7 +92,7 @@ test('watch waits until its output is taken before it looks at the next message'
   expect(taken).toBe(2);
 });
 
-test('a token behind which changes were cut off is not printed', async () => {
+test('does not print the resume token of a truncated message', async () => {
   node.responses.watch = () => [
     { resumeToken: bytes('first') },
     {
@@ -107,7 +107,7 @@ test('a token behind which changes were cut off is not printed', async () => {
   expect(last.resumeToken).toBe(Buffer.from('first').toString('base64url'));
 });
 
-test('watch goes on elsewhere when a node watches as much as it can', async () => {
+test('watch fails over if a node has reached its watch limit', async () => {
   const full = failureOf(Code.RESOURCE_EXHAUSTED, '100 ranges are watched', {
     reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
   });
@@ -120,7 +120,7 @@ test('watch goes on elsewhere when a node watches as much as it can', async () =
   expect(result.out).toBe('"a": "1"\n"a": "3"\n');
 });
 
-test('watch takes a key or a prefix, and says when no node can be reached', async () => {
-  expect((await run(['watch', 'a', '--prefix', 'b'])).err).toContain('choose one');
+test('watch accepts a key or a prefix, and reports when no node is reachable', async () => {
+  expect((await run(['watch', 'a', '--prefix', 'b'])).err).toContain('cannot be used together');
   expect((await run(['watch', 'a', '-e', '127.0.0.1:1'])).code).toBe(1);
 });

@@ -1,5 +1,3 @@
-/** `kindred watch`: prints what changes, as it changes. */
-
 import { type Command, Option } from 'commander';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
@@ -27,10 +25,9 @@ interface WatchFlags extends KeyFlags {
   readonly count?: number;
 }
 
-/** A node shows a sign of life every 10 s. One that is silent for so long is left. */
+/** A node sends a keepalive every 10 s. The watch reconnects after this much silence. */
 const silentMsMax = 30_000;
 
-/** Adds the command to `program`. */
 export function addWatchCommand(program: Command, context: CommandContext): void {
   addKeyOptions(
     program
@@ -47,7 +44,6 @@ export function addWatchCommand(program: Command, context: CommandContext): void
   ).action(clientAction(context, watch));
 }
 
-/** Runs until Ctrl-C, or until it has printed `--count` changes. */
 async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefined): Promise<void> {
   const { client, flags, terminal } = run;
   const request = WatchRequest.create({
@@ -58,7 +54,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   const stop = run.catchInterrupt();
   stop.addEventListener('abort', () => {
     if (request.resumeToken.length > 0)
-      run.note(`\nTo go on from here: ${resumeCommand(keyArgument, flags, request.resumeToken)}`);
+      run.note(`\nTo resume: ${resumeCommand(keyArgument, flags, request.resumeToken)}`);
   });
   const messages = resumedStream(client, {
     stop,
@@ -106,22 +102,22 @@ const noBytes = new Uint8Array(0);
 
 function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest['target'] {
   if (keyText === undefined) return { $case: 'range', value: rangeOf(flags) };
-  if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix are both given: choose one');
+  if (flags.prefix !== undefined) throw new UsageError('KEY and --prefix cannot be used together');
   return { $case: 'key', value: keyOf(keyText, flags) };
 }
 
-/** A node that shuts down, has lost the others, or has as many watches as it can take, says nothing about this watch. */
+/** Another node may accept the watch if this one is draining, is cut off from its peers, or has reached its watch limit. */
 function mayGoOnElsewhere(failure: CallFailure): boolean {
   return failure.isOfThisEndpoint || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
 }
 
 function gapText(isCurrentTold: boolean): string {
   return isCurrentTold
-    ? 'gap: changes may be missing here, so all that there is follows\n'
-    : 'gap: changes may be missing here\n';
+    ? 'gap: changes may have been missed, so all current values follow\n'
+    : 'gap: changes may have been missed\n';
 }
 
-/** `"red"`, `(deleted)`, or all siblings: `"red" | "blue"`. */
+/** Returns `"red"`, `(deleted)`, or all siblings: `"red" | "blue"`. */
 function stateLine(state: GetResponse | undefined, length: number): string {
   const versions = state?.versions ?? [];
   return versions.length === 0

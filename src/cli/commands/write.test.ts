@@ -5,7 +5,7 @@ import { BlindWrite, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
-test('put sends all it was given, with a request id, and prints the context', async () => {
+test('put sends all options and a request ID, and prints the context', async () => {
   const result = await run([
     'put',
     'k',
@@ -43,13 +43,13 @@ test('put sends all it was given, with a request id, and prints the context', as
   });
 });
 
-test('writes under a condition', async () => {
+test('conditional writes', async () => {
   node.responses.put = ({ condition }) =>
     condition?.test?.$case === 'revision' ? { applied: false, revision: 7 } : { applied: true };
   const rejected = await run(['put', 'k', 'v', '--if-revision', '5']);
   expect([rejected.code, rejected.err]).toEqual([
     1,
-    'the condition is false, and nothing was written: the key has revision 7\n',
+    'the condition failed, so nothing was written: the key is at revision 7\n',
   ]);
   await run(['put', 'k', 'v', '--if-absent']);
   await run(['put', 'k', 'v', '--if-present']);
@@ -85,7 +85,7 @@ test('delete and touch', async () => {
   expect(node.asked.touches.map((request) => request.expiry?.$case)).toEqual(['never', 'ttl']);
 });
 
-test('a value above the hard limit is refused here; a message that gRPC refuses was not applied', async () => {
+test('rejects a value above the hard limit locally, and reports a request that gRPC rejects as not applied', async () => {
   const big = new Uint8Array(1024 * 1024 + 1);
   const here = await run(['put', 'k', '-'], { input: big });
   expect(here.code).toBe(1);
@@ -101,14 +101,14 @@ test('a value above the hard limit is refused here; a message that gRPC refuses 
   const there = await run(['put', 'k', 'v', '--json']);
   expect(there.code).toBe(1);
   expect(there.json()).toMatchObject({ error: { reason: 'TOO_LARGE', outcome: 'not-applied' } });
-  // The same words about the answer, from our own gRPC: the write may well have happened.
+  // With the client's own limit, the message refers to the response, so the write may have been applied.
   node.failure = () => {
     throw new ServerError(Code.RESOURCE_EXHAUSTED, 'Received message larger than max (20000044 vs 16777216)');
   };
   expect((await run(['put', 'k', 'v'])).code).toBe(3);
 });
 
-test('put reads base64 and hex from standard input as other tools write them, with broken lines', async () => {
+test('put reads line-wrapped base64 and hex from standard input', async () => {
   await run(['put', 'aGk=', '-', '--base64'], { input: 'aGVs\nbG8=\n' });
   await run(['put', '6869', '-', '--hex'], { input: '6865\r\n6c6c6f\r\n' });
   expect(node.asked.puts.map((put) => put.value?.data)).toEqual([bytes('hello'), bytes('hello')]);

@@ -1,4 +1,4 @@
-/** `kindred put`, `delete`, `touch`. Every write carries a request id, so that sending it again counts once. */
+/** `kindred put`, `delete` and `touch`. Every write has a request ID, so that a retry is applied only once. */
 
 import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
@@ -37,7 +37,6 @@ interface PutFlags extends WriteFlags, ConditionFlags {
   readonly metadata: readonly string[];
 }
 
-/** Adds the commands that write to `program`. */
 export function addWriteCommands(program: Command, context: CommandContext): void {
   addConditionOptions(
     addWriteOptions(
@@ -174,15 +173,13 @@ export function sendWrite<Response>(
   return run.client.write((node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }));
 }
 
-/** Throws UsageError. */
 function checkIsOneKey(flags: RangeDeletionFlags): void {
   const { prefix, start, end, wholeGroup, wholeBucket, dryRun, writtenBefore, keysPerSecond } = flags;
   const ofRange = [prefix, start, end, wholeGroup, wholeBucket, dryRun, writtenBefore, keysPerSecond];
   if (ofRange.every((option) => option === undefined)) return;
-  throw new UsageError('KEY and options for a range are both given: choose one');
+  throw new UsageError('KEY and range options cannot be used together');
 }
 
-/** A time to live as the API takes it. */
 export function ttlOf(text: string): Duration {
   const ttlMs = parseDurationMs(text, '--ttl');
   return { seconds: Math.floor(ttlMs / 1000), nanos: (ttlMs % 1000) * 1e6 };
@@ -190,7 +187,7 @@ export function ttlOf(text: string): Duration {
 
 function putExpiryOf(flags: PutFlags): PutRequest['expiry'] {
   if (flags.ttl !== undefined && flags.keepTtl === true) {
-    throw new UsageError('--ttl and --keep-ttl are both given: choose one');
+    throw new UsageError('--ttl and --keep-ttl cannot be used together');
   }
   if (flags.ttl !== undefined) return { $case: 'ttl', value: ttlOf(flags.ttl) };
   return flags.keepTtl === true ? { $case: 'keepExpiry', value: true } : undefined;
@@ -198,7 +195,7 @@ function putExpiryOf(flags: PutFlags): PutRequest['expiry'] {
 
 function touchExpiryOf(flags: { ttl?: string; never?: boolean }): TouchRequest['expiry'] {
   if ((flags.ttl === undefined) === (flags.never !== true)) {
-    throw new UsageError('say when it expires: --ttl 1h or --never, one of the two');
+    throw new UsageError('specify exactly one of --ttl and --never');
   }
   return flags.ttl === undefined
     ? { $case: 'never', value: true }
@@ -215,7 +212,6 @@ function metadataOf(entries: readonly string[]): { [name: string]: string } {
   );
 }
 
-/** A write that was answered. */
 interface Written {
   readonly context: Uint8Array;
   readonly report: WriteReport | undefined;
@@ -225,8 +221,7 @@ interface Written {
 }
 
 /**
- * The context on standard output, for `--context` of the next write; the rest on standard error. Returns the exit code: a write whose condition
- * was false has failed.
+ * Prints the context on standard output and the rest on standard error. Returns the exit code, which is 1 if a condition failed.
  */
 function printWritten({ terminal, flags, requestId }: CommandRun, key: Key, written: Written): number {
   const context = toBase64Url(written.context);
@@ -247,7 +242,7 @@ function printWritten({ terminal, flags, requestId }: CommandRun, key: Key, writ
   }
   terminal.out(`${context}\n`);
   if (exit !== CLIENT_EXIT.ok)
-    terminal.err(`the condition is false, and nothing was written: the key has revision ${revision}\n`);
+    terminal.err(`the condition failed, so nothing was written: the key is at revision ${revision}\n`);
   if (!terminal.errIsTerminal) return exit;
   if (revision !== undefined && applied) terminal.err(`revision ${revision}; `);
   if (written.dot !== undefined) terminal.err(`dot ${new ReplicaNames([written.dot]).dot(written.dot)}; `);

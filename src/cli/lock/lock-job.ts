@@ -9,7 +9,6 @@ import { GRACE, type LockKey } from './lock-key.ts';
 import type { Watchdog } from './lock-watchdog.ts';
 import { isInForeground, ProcessTree } from './process-tree.ts';
 
-/** Where the command finds its fencing token. */
 const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';
 /** The exit codes that shells use for a command that they can't run or can't find. */
 const NOT_RUN_EXIT = 126;
@@ -19,7 +18,7 @@ const QUIET_WAIT_MS = 1000;
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 const USER_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
 
-/** Runs the command until it ends, or the lock does. Returns the exit code. */
+/** Runs the command until it exits or the lock is lost. Returns the exit code. */
 export async function runWhileHeld(
   lock: LockKey,
   lease: Lease,
@@ -57,7 +56,7 @@ export async function runWhileHeld(
     const killAtMs = Math.min(performance.now() + graceMs, lease.expiresAtMs - graceMs);
     arm(killAtMs);
     tree.signal('SIGTERM');
-    terminal.err(`error: the lock is lost, so ${command} is stopped\n`);
+    terminal.err(`error: the lock was lost; stopping ${command}\n`);
     await tree.ended(killAtMs - performance.now());
     tree.kill();
     return true;
@@ -77,10 +76,10 @@ export async function runWhileHeld(
     const released = await lock.release();
     if (!isOverdue && released !== 'refused') {
       if (released === 'failed')
-        terminal.err(`warning: the lock could not be released, and frees itself after ${lease.ttlMs} ms\n`);
+        terminal.err(`warning: the lock could not be released; it expires after ${lease.ttlMs} ms\n`);
       return code;
     }
-    terminal.err(`error: the lock was lost before ${command} ended\n`);
+    terminal.err(`error: the lock was lost before ${command} exited\n`);
   }
   return code === CLIENT_EXIT.ok ? CLIENT_EXIT.failed : code;
 }

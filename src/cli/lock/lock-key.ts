@@ -25,7 +25,7 @@ const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'ST
 /** After a failure, the next put or touch goes to the next node, because the previous one may hang or be cut off from the majority. */
 export class LockKey implements LeaseKey<CallFailure> {
   readonly #client: ClusterClient;
-  /** For touches, which must not take long. */
+  /** A separate client with a short timeout, for renewals. */
   readonly #touches: ClusterClient;
   readonly #key: Key;
   readonly #expiry: { $case: 'ttl'; value: Duration };
@@ -41,16 +41,16 @@ export class LockKey implements LeaseKey<CallFailure> {
     this.#expiry = { $case: 'ttl', value: durationOfMs(ttlMs) };
   }
 
-  /** The fencing token, which is greater than that of every earlier holder. */
+  /** The fencing token, which is greater than that of every previous holder. */
   get token(): number {
     return this.#lastPut.revision ?? 0;
   }
 
-  /** Who held the lock at the last put. */
+  /** The holder of the lock at the time of the last put. */
   get holder(): string {
     const { current } = this.#lastPut;
     const body = current?.state === GetResponse_State.STATE_FOUND ? current.versions[0]?.body : undefined;
-    return body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'somebody else';
+    return body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'another process';
   }
 
   async put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'> {

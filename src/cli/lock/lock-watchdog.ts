@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 export interface WatchdogOrder {
   /** The job's first process, while it is running. */
   readonly pid?: number | undefined;
-  /** When to send SIGTERM, by {@link systemMonotonicMs}. */
+  /** When to send SIGTERM, on the {@link systemMonotonicMs} clock. */
   readonly terminateAtMs: number;
   /** When to send SIGKILL. */
   readonly killAtMs: number;
@@ -47,7 +47,7 @@ export class Watchdog {
     if (!isReady) throw new Error('the lock watchdog exited during startup');
   }
 
-  /** Sets the deadlines, which are given by `performance.now()`. */
+  /** Sets the deadlines, which are on the `performance.now()` clock. */
   arm({ pid, terminateAtMs, killAtMs }: WatchdogOrder): void {
     // In this order, a pause between the two readings makes the deadlines earlier rather than later.
     const offsetMs = systemMonotonicMs() - performance.now();

@@ -1,12 +1,12 @@
 /**
- * Arguments whose bytes are not UTF-8. Node puts U+FFFD in place of such bytes, so two keys in Latin-1 would become one, and
- * a path would name another file.
+ * Detects arguments that aren't valid UTF-8. Node replaces invalid bytes with U+FFFD, so two Latin-1 keys could become the same
+ * key, and a path could refer to a different file.
  */
 
 import { readFileSync } from 'node:fs';
 import { decodeText } from './bytes-text.ts';
 
-/** The first argument that is not what was typed, or undefined when all are. `commandLine` has the bytes, where they are known. */
+/** Returns the first argument that decoding has altered, if any. `commandLine` returns the raw bytes if they are available. */
 export function corruptArgument(
   args: readonly string[],
   commandLine: () => Uint8Array | undefined,
@@ -14,11 +14,11 @@ export function corruptArgument(
   const suspect = args.find((text) => text.includes('\ufffd') || !text.isWellFormed());
   if (suspect === undefined) return undefined;
   const bytes = commandLine();
-  // Somebody may have typed the character U+FFFD itself.
+  // The user may have typed U+FFFD itself.
   return bytes !== undefined && decodeText(bytes) !== undefined ? undefined : suspect;
 }
 
-/** The command line of this process as the kernel has it. Undefined on systems other than Linux. */
+/** Returns the raw command line of this process, or undefined on systems other than Linux. */
 export function commandLineBytes(): Uint8Array | undefined {
   try {
     return readFileSync('/proc/self/cmdline');

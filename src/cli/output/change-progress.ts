@@ -1,4 +1,4 @@
-/** How commands that begin a change tell of it, and how they wait for its end. */
+/** Reports the start and the progress of a membership change. */
 
 import { ClusterChange_State, type ClusterStatus } from '../../gen/kindred/v1/cluster.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
@@ -8,19 +8,18 @@ import { clusterCommand } from './suggested-command.ts';
 import { redrawLine } from './terminal.ts';
 import { type WatchOptions, watchChange } from './watch-change.ts';
 
-/** How often a watch looks for progress. */
+/** The interval between progress polls. */
 const lookMs = 500;
-/** A watch ends when no node has answered for so long. */
 const silenceMsMax = 60_000;
 const watchOptions: WatchOptions = { lookMs, silenceMsMax };
 
-/** Tells that a change has begun, and how to follow it. */
+/** Reports that a change has started, and how to follow it. */
 export function tellMap(run: CommandRun, mapNumber: number, what: string): void {
-  run.print({ mapNumber }, `map ${mapNumber}: ${what}\n`);
-  run.note(`To see how far it is: ${clusterCommand(run.flags, 'cluster', 'status', '--watch')}`);
+  run.print({ mapNumber }, `map version ${mapNumber}: ${what}\n`);
+  run.note(`To follow the progress: ${clusterCommand(run.flags, 'cluster', 'status', '--watch')}`);
 }
 
-/** Waits for the end of the change, and shows how far it is: in place on a terminal, else a line for each step. */
+/** Shows progress until the change ends: in place on a terminal, and otherwise as one line per step. */
 export async function watchToEnd(run: CommandRun, mapNumber: number): Promise<number> {
   const { client, flags, terminal } = run;
   let shown = '';
@@ -35,7 +34,7 @@ export async function watchToEnd(run: CommandRun, mapNumber: number): Promise<nu
     shown = key;
   };
   const command = clusterCommand(flags, 'cluster', 'status', '--watch');
-  run.explainInterrupt(`\nThe change goes on. To see how far it is: ${command}\n`);
+  run.explainInterrupt(`\nThe change continues in the background. To follow the progress: ${command}\n`);
   const status = await watchChange(client, mapNumber, watchOptions, show);
   if (terminal.errIsTerminal && flags.json !== true) redrawLine(terminal, '');
   run.print(clusterStatusJson(status), `${endText(status)}\n`);

@@ -1,4 +1,4 @@
-/** The report behind `kindred status`: what each node of a cluster says of itself and of the others. */
+/** Gathers the report for `kindred status`: each node's view of itself and its peers. */
 
 import { Semaphore } from '../../env/async.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
@@ -9,17 +9,16 @@ import { CallFailure } from '../client/failure.ts';
 import { durationMsOf } from './duration-text.ts';
 import { timestampText } from './response-text.ts';
 
-/** What `status --json` prints. */
+/** The output of `status --json`. */
 export interface StatusReport {
   readonly clusterId: string;
   readonly layoutVersion: number;
-  /** The endpoint that named the members. */
+  /** The endpoint that provided the member list. */
   readonly seenFrom: string;
   readonly healthy: boolean;
   readonly nodes: readonly NodeReport[];
 }
 
-/** One node. */
 export interface NodeReport {
   readonly id: string;
   readonly address: string;
@@ -31,20 +30,19 @@ export interface NodeReport {
   readonly version: string;
   readonly upSince: string | null;
   readonly clockSkewMs: number | null;
-  /** From the node itself. */
+  /** Reported by the node itself. */
   readonly alarms: readonly string[];
   readonly gauges: Readonly<Record<string, number>>;
-  /** How this node sees the others. In large clusters only those that are not up. Empty when this node does not answer. */
+  /** This node's view of its peers. Large clusters list only peers that aren't up. Empty if the node didn't respond. */
   readonly sees: readonly PeerReport[];
-  /** Why this node did not answer. Null when it did. */
+  /** Why the node didn't respond, or null if it did. */
   readonly error: string | null;
 }
 
-/** One node as another one sees it. */
 export interface PeerReport {
   readonly id: string;
   readonly state: string;
-  /** A sentence that says why the node is in this state. */
+  /** A human-readable explanation of the state. */
   readonly reason: string;
   readonly phi: number;
   readonly lastHeartbeatAgoMs: number | null;
@@ -52,18 +50,18 @@ export interface PeerReport {
   readonly incarnation: number;
 }
 
-/** Nodes that are asked at the same time. */
+/** The maximum number of concurrent calls. */
 const askedAtOnceMax = 16;
-/** In larger clusters the report names only peers that are not up, because a million lines would say `up`. */
+/** Above this size, the report lists only peers that aren't up, because the full matrix grows quadratically. */
 const allPeersMax = 64;
 const askMs = 2000;
 
-/** After this time the person who waits is told which nodes have not answered. */
+/** The delay before the user is shown which nodes haven't responded. */
 const slowMs = 700;
 
 /**
- * Asks one node for the members, and every member for what it sees. Throws CallFailure when no endpoint answers. When that takes
- * a while, `onSlow` gets the nodes that have not answered yet, and an empty list at the end.
+ * Gets the members from one node, then queries every member. Throws CallFailure if no endpoint responds. If it takes long, calls
+ * `onSlow` with the nodes that haven't responded yet, and with an empty list at the end.
  */
 export async function clusterStatus(
   client: ClusterClient,

@@ -1,4 +1,4 @@
-/** What `kindred cluster` prints: plans, members, and how far a change is. */
+/** The output of `kindred cluster`: plans, members and progress. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import {
@@ -20,10 +20,9 @@ import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
 import { plainTable } from './table.ts';
 import { isUnderWay } from './watch-change.ts';
 
-/** Members need a moment to dial a new node. They only count as unable to reach it after this time. */
+/** Members need a moment to connect to a new node, so it isn't reported as unreachable until this time has passed. */
 const connectedWithinMs = 5_000;
 
-/** A plan in JSON answers. */
 export function planJson(plan: ChangePlan): object {
   const { id, mapNumber, copiesMoved, copies, members, notes } = plan;
   return { id, mapNumber, copiesMoved, copies, members, notes };
@@ -38,13 +37,12 @@ export function planText(plan: ChangePlan, columns: number): string {
     grouped(member.copiesReceived),
   ]);
   return [
-    `plan ${id}, for map ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} copies of partitions\n`,
-    plainTable(['node', 'copies now', 'then', 'to fetch'], rows, columns),
+    `plan ${id} for map version ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} partition replicas\n`,
+    plainTable(['node', 'replicas now', 'after', 'to receive'], rows, columns),
     ...notes.map((note) => `! ${note}\n`),
   ].join('');
 }
 
-/** What a recovery has left. */
 export function recoveredText(recovered: RecoverClusterResponse): string {
   const {
     mapNumber,
@@ -55,20 +53,20 @@ export function recoveredText(recovered: RecoverClusterResponse): string {
     partitionsWithoutCopy,
   } = recovered;
   const lines = [
-    `map ${mapNumber}: ${voters.join(', ')} ${voters.length === 1 ? 'decides' : 'decide'} on changes now\n`,
+    `map version ${mapNumber}: the ${voters.length === 1 ? 'only voter is' : 'voters are'} now ${voters.join(', ')}\n`,
   ];
   const of = `of ${grouped(partitions)} partitions`;
-  const buckets = copies === 1 ? '1 copy' : `${copies} copies`;
+  const buckets = `in buckets with replication factor ${copies}`;
   if (partitionsWithOneCopy > 0 && copies > 1)
-    lines.push(`! one copy is left of ${grouped(partitionsWithOneCopy)} ${of} of buckets with ${buckets}\n`);
+    lines.push(`! only one replica remains for ${grouped(partitionsWithOneCopy)} ${of} ${buckets}\n`);
   if (partitionsWithoutCopy > 0)
     lines.push(
-      `! no copy is left of ${grouped(partitionsWithoutCopy)} ${of} of buckets with ${buckets}: their keys are lost\n`,
+      `! no replica remains for ${grouped(partitionsWithoutCopy)} ${of} ${buckets}: their keys are lost\n`,
     );
   return lines.join('');
 }
 
-/** The members and the change in JSON answers. `liveness`: of members, by id, where it was asked for. */
+/** `liveness` maps member IDs to their states, if the command has fetched them. */
 export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<string, string>): object {
   const { clusterId, mapNumber, members, change, waitsFor, droppedBuckets } = status;
   return {
@@ -108,7 +106,7 @@ export function clusterStatusText(
     member.address,
     member.zone,
     String(member.weight),
-    `${(member.ownedFraction * 100).toFixed(1)} %`,
+    `${(member.ownedFraction * 100).toFixed(1)}%`,
     copiedText(member),
   ]);
   const waiting = status.members.filter(({ state }) => state === MemberState.MEMBER_STATE_WAITING);
@@ -116,14 +114,16 @@ export function clusterStatusText(
     `cluster ${status.clusterId}, ${isUnderWay(status) ? progressText(status) : endText(status)}\n`,
     ...(status.change?.buckets ?? []).map(
       ({ name, copiesBefore, copiesAfter }) =>
-        `bucket ${name}: ${copiesBefore} ${copiesBefore === 1 ? 'copy' : 'copies'} of each key, then ${copiesAfter}\n`,
+        `bucket ${name}: changing the replication factor from ${copiesBefore} to ${copiesAfter}\n`,
     ),
     ...status.droppedBuckets.map(
-      (name) => `bucket ${name} was deleted: its name is free when all members have dropped its keys\n`,
+      (name) =>
+        `bucket ${name} was deleted: you can reuse the name after all members have removed its keys\n`,
     ),
-    plainTable(['node', 'state', 'clients', 'zone', 'weight', 'owns', 'moved'], rows, columns),
+    plainTable(['node', 'state', 'address', 'zone', 'weight', 'owns', 'moved'], rows, columns),
     ...waiting.map(
-      ({ id }) => `${id} waits to be added: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
+      ({ id }) =>
+        `${id} is waiting to join. To add it: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
     ),
     ...status.members.filter(isSilent).map((member) => silentText(member, status, flags)),
   ].join('');
@@ -131,11 +131,11 @@ export function clusterStatusText(
 
 function silentText(member: ClusterMember, status: ClusterStatus, flags: RepeatedFlags): string {
   const words = giveUpWords(member, status);
-  if (words === undefined) return `${member.id} does not respond\n`;
-  return `${member.id} does not respond. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
+  if (words === undefined) return `${member.id} is not responding\n`;
+  return `${member.id} is not responding. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
 }
 
-/** The `kindred cluster` command that continues without a member. Undefined if a replacement node has to be started first. */
+/** Returns the `kindred cluster` command that continues without a member, or undefined if a replacement must be started first. */
 function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
   // A cleanup step accepts no plans. There, `abort --lost` only stops waiting for the node.
   const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
@@ -149,18 +149,18 @@ function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterS
   return waiting && ['plan', '--replace', `${id}=${waiting.id}`, '--lost', id];
 }
 
-/** `map 2: copying, 43 %, 1.2 GB, 12m left`, and what the change waits for. */
+/** Formats the progress, such as `map 2: copying, 43%, 1.2 GB, 12m left`, followed by anything that blocks the change. */
 export function progressText(status: ClusterStatus): string {
   const { mapNumber, change, members, waitsFor } = status;
   const own = members.flatMap(({ progress }) => progress ?? []);
   const partitions = sum(own.map((one) => one.partitions));
   const done = sum(own.map((one) => one.partitionsDone));
   const parts = [`map ${mapNumber}: ${activity(change?.step)}`];
-  if (partitions > 0) parts.push(`${Math.floor((done / partitions) * 100)} %`);
+  if (partitions > 0) parts.push(`${Math.floor((done / partitions) * 100)}%`);
   const bytes = sum(own.map((one) => one.bytes));
   if (bytes > 0) parts.push(roundBytesText(bytes));
   const takenMs = change === undefined ? undefined : durationMs(change);
-  // Before that, the estimate would jump.
+  // The estimate is too noisy during the first 2%.
   if (
     change?.step === ChangeStep.CHANGE_STEP_COPY &&
     takenMs !== undefined &&
@@ -171,53 +171,48 @@ export function progressText(status: ClusterStatus): string {
   }
   const isNew = takenMs !== undefined && takenMs < connectedWithinMs;
   const reasons = waitsFor.filter(
-    // The percentage says as much as `copying`.
+    // The percentage already shows that nodes are copying.
     (reason) => !reason.endsWith(': copying') && !(isNew && reason.endsWith('cannot be reached')),
   );
   return [parts.join(', '), ...reasons].join('; ');
 }
 
-/** `map 5: the change is done, after 2h 4m`. */
 export function endText({ mapNumber, change }: ClusterStatus): string {
-  if (change === undefined) return `map ${mapNumber}: no change is under way`;
+  if (change === undefined) return `map version ${mapNumber}: no change is under way`;
   const takenMs = durationMs(change);
-  const after = takenMs === undefined ? '' : `, after ${formatDurationMs(takenMs)}`;
+  const after = takenMs === undefined ? '' : ` (took ${formatDurationMs(takenMs)})`;
   const aborted = change.state === ClusterChange_State.STATE_ABORTED;
-  return `map ${mapNumber}: the change ${aborted ? 'was taken back' : 'is done'}${after}`;
+  return `map version ${mapNumber}: the change ${aborted ? 'was taken back' : 'is done'}${after}`;
 }
 
 const activities: ReadonlyMap<ChangeStep | undefined, string> = new Map([
   [ChangeStep.CHANGE_STEP_COPY, 'copying'],
-  [ChangeStep.CHANGE_STEP_BOTH, 'switching to the new owners'],
-  [ChangeStep.CHANGE_STEP_TIDY, 'former owners hand over what they still hold'],
+  [ChangeStep.CHANGE_STEP_BOTH, 'switching to the new replicas'],
+  [ChangeStep.CHANGE_STEP_TIDY, 'cleaning up the old replicas'],
 ]);
 
 function activity(step: ChangeStep | undefined): string {
-  return activities.get(step) ?? 'the change goes on';
+  return activities.get(step) ?? 'in progress';
 }
 
-/** `1,200 of 2,943 partitions, 3.1 GB`. */
 function copiedText({ progress }: ClusterMember): string {
   if (progress === undefined || progress.partitions === 0) return '-';
   const { partitions, partitionsDone, bytes } = progress;
   return `${grouped(partitionsDone)} of ${grouped(partitions)} partitions, ${roundBytesText(bytes)}`;
 }
 
-/** `member`, `waiting`, `joining`, `leaving`. */
 function stateText({ state }: ClusterMember): string {
   return memberStateToJSON(state)
     .replace(/^MEMBER_STATE_/, '')
     .toLowerCase();
 }
 
-/** `running`, `done`, `aborted`. */
 function endingText({ state }: ClusterChange): string {
   return clusterChange_StateToJSON(state)
     .replace(/^STATE_/, '')
     .toLowerCase();
 }
 
-/** `copy`, `both`, `tidy`. */
 function stepText(step: ChangeStep): string {
   return changeStepToJSON(step)
     .replace(/^CHANGE_STEP_/, '')

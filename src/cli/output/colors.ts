@@ -1,9 +1,7 @@
-/** Colours for people, and when there are none. */
-
 import picocolors from 'picocolors';
 import type { Terminal } from './terminal.ts';
 
-/** Colours for standard output. None for a pipe, where NO_COLOR asks for none, or on a terminal that knows none. */
+/** Returns the colors for standard output. They are disabled for a pipe, with NO_COLOR, and on a dumb terminal. */
 export function colorsOf({
   outIsTerminal,
   environment,
@@ -11,5 +9,4 @@ export function colorsOf({
   return picocolors.createColors(outIsTerminal && !environment['NO_COLOR'] && environment['TERM'] !== 'dumb');
 }
 
-/** Functions that colour a text, or leave it as it is. */
 export type Colors = ReturnType<typeof picocolors.createColors>;

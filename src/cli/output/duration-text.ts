@@ -1,15 +1,15 @@
-/** Durations as people write them: `500ms`, `30s`, `5m`, `1h`, `7d`, `1h30m`. */
+/** Human-readable durations: `500ms`, `30s`, `5m`, `1h`, `7d`, `1h30m`. */
 
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import { UsageError } from './terminal.ts';
 
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const;
 
-/** Milliseconds. A bare number is refused: nobody knows whether it means seconds. */
+/** Rejects a bare number, because its unit would be ambiguous. */
 export function parseDurationMs(text: string, what: string): number {
   if (!/^(\d+(\.\d+)?(ms|s|m|h|d))+$/.test(text)) {
     throw new UsageError(
-      `${what} is "${text}", but must be a number with a unit: 500ms, 30s, 5m, 1h, 7d, 1h30m`,
+      `${what} is "${text}", but must be a number with a unit, such as 500ms, 30s, 5m, 1h30m or 7d`,
     );
   }
   let totalMs = 0;
@@ -22,7 +22,7 @@ export function parseDurationMs(text: string, what: string): number {
   return rounded;
 }
 
-/** For people, in the two largest units that matter: `3d 4h`, `12s`, `350ms`. */
+/** Formats a duration with at most two units: `3d 4h`, `12s`, `350ms`. */
 export function formatDurationMs(durationMs: number): string {
   const ms = Math.abs(Math.round(durationMs));
   const sign = durationMs < 0 && ms > 0 ? '-' : '';
@@ -42,7 +42,6 @@ export function formatDurationMs(durationMs: number): string {
   return `${sign}${parts.slice(0, 2).join(' ')}`;
 }
 
-/** The milliseconds of an optional protobuf duration. */
 export function durationMsOf(duration: Duration | undefined): number | undefined {
   return duration && duration.seconds * 1000 + duration.nanos / 1e6;
 }

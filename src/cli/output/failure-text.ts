@@ -1,4 +1,4 @@
-/** How a person or a program is told of a failed call, and what to do about it. */
+/** Formats a failed call as JSON, or as text with advice. */
 
 import { errorReasonToJSON } from '../../gen/kindred/v1/types.ts';
 import type { CallFailure } from '../client/failure.ts';
@@ -6,7 +6,6 @@ import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
 import { clusterCommand, keyCommand, type RepeatedFlags, shellWord } from './suggested-command.ts';
 
-/** The JSON answer of a failed call. */
 export function failureJson(failure: CallFailure): object {
   const { detail } = failure;
   return {
@@ -33,41 +32,42 @@ export function failureJson(failure: CallFailure): object {
   };
 }
 
-/** What the failed command was about, for the commands that the text suggests. */
+/** The details of the failed command that suggested commands need. */
 export interface FailedCommand {
   readonly flags: RepeatedFlags;
   /** KEY, as it was typed. */
   readonly key?: string | undefined;
-  /** The id of the write that was sent. */
   readonly requestId?: string | undefined;
-  /** What to do after an unknown outcome, of a command that writes no key. */
+  /** The advice for an unknown outcome, for commands that don't write a key. */
   readonly whenUnknown?: string | undefined;
 }
 
-/** The failure for people: what happened, what became of the write, and what to do. */
+/** Describes the error, the outcome of the write, and what to do next. */
 export function failureText(failure: CallFailure, command: FailedCommand): string {
   const { detail } = failure;
   const reason = failure.reason === 'UNSPECIFIED' ? '' : failure.reason;
   const labels = [failure.code, reason].filter(Boolean).join(', ');
   const lines = [`error: ${messageText(failure)} [${[labels, failure.endpoint].filter(Boolean).join('; ')}]`];
   if (detail !== undefined && detail.required > 0) {
-    lines.push(`  replicas: ${detail.required} needed, ${detail.alive} up, ${detail.answered} answered`);
+    lines.push(`  replicas: ${detail.required} required, ${detail.alive} up, ${detail.answered} responded`);
   }
   for (const one of detail?.failures ?? []) {
     lines.push(`  ${one.nodeId}: ${errorReasonToJSON(one.reason).replace(/^ERROR_REASON_/, '')}`);
   }
   const writesKey = command.whenUnknown === undefined;
   if (failure.outcome === 'not-applied') {
-    const what = writesKey ? 'nothing was written, and nothing will appear' : 'the cluster is as it was';
+    const what = writesKey
+      ? 'nothing was written, and nothing will be written later'
+      : 'the cluster is unchanged';
     lines.push(`  outcome: NOT APPLIED: ${what}`);
   }
   if (failure.outcome === 'unknown')
     lines.push(
-      `  outcome: UNKNOWN: the ${writesKey ? 'write' : 'change'} may have happened, or may appear later`,
+      `  outcome: UNKNOWN: the ${writesKey ? 'write' : 'change'} may have been applied, or may be applied later`,
     );
   const advices = [
     adviceFor(failure, command),
-    // The cluster has forgotten the request id, so another retry would get the same error.
+    // The cluster has forgotten the request ID, so another retry would get the same error.
     failure.outcome === 'unknown' && failure.reason !== 'REQUEST_FORGOTTEN'
       ? (command.whenUnknown ?? againAdvice(command.requestId))
       : undefined,
@@ -78,7 +78,7 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
   return `${lines.join('\n')}\n`;
 }
 
-/** What the fields of requests are called on the command line. */
+/** The command-line name of each request field. */
 const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['key', 'KEY'],
   ['key.key', 'KEY'],
@@ -107,7 +107,7 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['options.on_conflict', '--on-conflict'],
 ]);
 
-/** The message, with what a reader of the command line does not know said in its own words. */
+/** Returns the message with API names replaced by their command-line equivalents. */
 function messageText(failure: CallFailure): string {
   if (failure.reason === 'BUCKET_UNKNOWN') return failure.message.replace(/: name one of ListBuckets.*$/, '');
   const field = /^([a-z_]+(?:\.[a-z_]+)*): /.exec(failure.message)?.[1];
@@ -129,9 +129,9 @@ function mayUseWeakerLevel({ detail, message }: CallFailure): boolean {
 }
 
 const earlierRelease =
-  'that node runs an earlier release that does not support this command. Upgrade it, or name another node with --endpoint';
+  'that node runs an earlier release that does not support this command. Upgrade it, or choose another node with --endpoint';
 
-/** Whether something else listens there: the HTTP port breaks the protocol, the peer port knows none of our methods. */
+/** Detects a node's other ports: the HTTP port causes a protocol error, and the peer port implements no client methods. */
 function isForeignPort({ code, reason, message }: CallFailure): boolean {
   return (
     (reason === 'CONNECTION' && /Protocol error|Parse Error/i.test(message)) ||
@@ -141,44 +141,45 @@ function isForeignPort({ code, reason, message }: CallFailure): boolean {
 
 function notClientPort({ endpoint }: CallFailure): string {
   return (
-    `${endpoint} is not a client port, but perhaps the peer or HTTP port of a node: ` +
-    'name the client port with --endpoint host:port (7400 where nothing else is configured)'
+    `${endpoint} is not a client port; it may be a node's peer or HTTP port. ` +
+    'Specify the client port (7400 by default) with --endpoint host:port'
   );
 }
 
 function againAdvice(requestId: string | undefined): string {
   return requestId === undefined
-    ? 'read the key, and write again if needed'
-    : `send it again with --request-id ${requestId}: then it counts once`;
+    ? 'read the key, and retry the write if necessary'
+    : `retry with --request-id ${requestId}, so that the write is applied only once`;
 }
 
-/** What helps against the reason. `undefined`: nothing but what helps against every unknown outcome. */
+/** Returns advice that is specific to the failure's reason, if there is any. */
 function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string | undefined {
   const aboutKey = (name: string): string =>
     key === undefined ? `kindred ${name} KEY` : keyCommand(name, key, flags);
-  const nodesDown = `see which nodes are down (${clusterCommand(flags, 'status')})`;
+  const nodesDown = `check which nodes are down (${clusterCommand(flags, 'status')})`;
   switch (failure.reason) {
     case 'CONNECTION':
       return connectionAdvice(failure);
     case 'NOT_ENOUGH_REPLICAS':
       return (
-        nodesDown + (mayUseWeakerLevel(failure) ? ', or ask for less (--level one)' : ', and start them')
+        nodesDown +
+        (mayUseWeakerLevel(failure) ? ', or use a weaker level (--level one)' : ', and start them')
       );
     case 'REPLICA_FAILURE':
       return failure.outcome === 'unknown' ? undefined : `${nodesDown}, and try again`;
     case 'CONTEXT_NOT_REACHED':
       return failure.outcome === 'not-a-write'
-        ? 'try again shortly, or read at a higher level (--level all)'
+        ? 'try again shortly, or read at a stronger level (--level all)'
         : `${nodesDown}, and try again`;
     case 'CONTEXT_INVALID':
-      return `take a fresh context of this very key: ${aboutKey('get')} --json`;
+      return `get a new context for this key: ${aboutKey('get')} --json`;
     case 'RESUME_INVALID':
-      return 'begin again without --resume, or give the token with the same bucket, bounds and options';
+      return 'start over without --resume, or use the token with its original bucket, range and options';
     case 'CONFLICT':
       // A linearizable key has one version, so there is nothing to resolve.
       return failure.message.includes('since the context')
         ? `read the current value (${aboutKey('get')}), and write again with the context below`
-        : `merge the versions: ${aboutKey('resolve')}`;
+        : `resolve the siblings: ${aboutKey('resolve')}`;
     case 'TYPE_MISMATCH':
       return `use another key, or delete this one first: ${aboutKey('delete')}`;
     case 'REQUEST_FORGOTTEN':
@@ -188,25 +189,25 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'OPERATION_RUNNING':
       return `wait for it to finish, or cancel it: ${clusterCommand(flags, 'repair', '--cancel')}`;
     case 'KEY_EXISTS':
-      return 'give the context below with --context to replace it, or --blind overwrite';
+      return 'to replace the value, pass the context below with --context, or use --blind overwrite';
     case 'TOO_MANY_SIBLINGS':
-      return `merge the versions: ${aboutKey('resolve')}; a put with the context below is never refused`;
+      return `resolve the siblings: ${aboutKey('resolve')}; a put with the context below is always accepted`;
     case 'REQUEST_ID_REUSED':
-      return 'leave --request-id out, or send exactly what was sent with it before';
+      return 'omit --request-id, or send exactly the same request that first used this ID';
     case 'NODE_OVERLOADED': {
       const afterMs = failure.retryAfterMs;
-      return `try again${afterMs === undefined ? ' later' : ` after ${formatDurationMs(afterMs)}`}, or another node`;
+      return `try again${afterMs === undefined ? ' later' : ` after ${formatDurationMs(afterMs)}`}, or use another node`;
     }
     case 'DISK_FULL':
-      return 'free space on that node, or write through another one';
+      return 'free up disk space on that node, or write through another node';
     case 'STORAGE_FAILED':
-      return 'look at the log of that node; the other replicas still serve';
+      return "check that node's log; the other replicas are still serving requests";
     case 'NODE_DRAINING':
-      return 'ask another node (--endpoint)';
+      return 'use another node (--endpoint)';
     case 'BUCKET_UNKNOWN':
-      return `see which there are (${clusterCommand(flags, 'buckets')}), or create it: ${clusterCommand(flags, 'bucket', 'create', 'NAME')}`;
+      return `list the existing buckets (${clusterCommand(flags, 'buckets')}), or create the bucket: ${clusterCommand(flags, 'bucket', 'create', 'NAME')}`;
     case 'TOO_LARGE':
-      if (failure.detail === undefined) return 'send less: a value has at most 1 MiB';
+      if (failure.detail === undefined) return 'send a smaller value; the limit is 1 MiB';
       return correctionOf(failure);
     case 'INVALID_REQUEST':
       if (failure.code === 'UNIMPLEMENTED') return earlierRelease;
@@ -231,11 +232,11 @@ function connectionAdvice(failure: CallFailure): string | undefined {
   if (failure.proxyVariable !== undefined) return proxyAdvice(failure.endpoint, failure.proxyVariable);
   if (isForeignPort(failure)) return notClientPort(failure);
   if (failure.outcome === 'unknown') return undefined;
-  // It says itself what to do.
+  // The message already includes advice.
   if (failure.isMistake) return undefined;
   if (/name cannot be resolved/.test(failure.message))
-    return `correct the host name in ${failure.endpoint}, or name another node with --endpoint host:port`;
-  return `is a node running at ${failure.endpoint}? Start one (kindred dev), or name others with --endpoint host:port,host:port`;
+    return `correct the host name in ${failure.endpoint}, or choose another node with --endpoint host:port`;
+  return `is a node running at ${failure.endpoint}? Start one (kindred dev), or choose other nodes with --endpoint host:port,host:port`;
 }
 
 /** A retry fails the same way after these codes. Their messages say what to do. */
@@ -255,10 +256,10 @@ function adviceWithoutReason(failure: CallFailure): string | undefined {
     : 'try again';
 }
 
-/** gRPC takes `no_grpc_proxy` for `no_proxy` where both are set. */
+/** gRPC uses `no_grpc_proxy` instead of `no_proxy` if both are set. */
 function proxyAdvice(endpoint: string, variable: string): string {
   const host = endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
   const list = process.env['no_grpc_proxy'] ? 'no_grpc_proxy' : 'no_proxy';
   const others = process.env[list] ? `"$${list},${host}"` : shellWord(host);
-  return `the call went through the HTTP proxy of $${variable}. To reach the node directly: export ${list}=${others}`;
+  return `the call went through the HTTP proxy from $${variable}. To reach the node directly: export ${list}=${others}`;
 }

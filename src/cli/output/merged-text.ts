@@ -1,17 +1,17 @@
-/** How values that merge by themselves look: to people, and as the stable JSON of `--json`. */
+/** Formats CRDT values as text, and as the stable JSON of `--json`. */
 
 import type { MergedValue } from '../../gen/kindred/v1/types.ts';
 import { previewBytes, previewValue, quote, toJsonBytes } from './bytes-text.ts';
 
-/** Names of the types as in `kindred update` and the API. */
+/** The type names, as in `kindred update` and the API. */
 const numbers = { count: 'count', countUp: 'count_up', atLeast: 'at_least', atMost: 'at_most' } as const;
 const sets = { set: 'set', onceSet: 'once_set' } as const;
 
-/** A line for each field: `count 3`, `pages/home count 2`, `tags set "blue" "red"`. `length` truncates each value. */
+/** Returns one line per field, such as `count 3` or `tags set "blue" "red"`. `length` truncates each value. */
 export function mergedLines(value: MergedValue, length?: number, path: readonly string[] = []): string[] {
   const lines: string[] = [];
   const add = (type: string, text: string): number => {
-    // Quoted where a terminal would obey it, or a reader take it for something else.
+    // Quote names that contain control characters or could be misread.
     const names = path.map((name) => (/^[\w.:@-]+$/.test(name) ? name : quote(name))).join('/');
     return lines.push([names, type, text].filter((part) => part !== '').join(' '));
   };
@@ -30,7 +30,7 @@ export function mergedLines(value: MergedValue, length?: number, path: readonly 
   return lines;
 }
 
-/** Only what is set, under the names of the API. Numbers are text, because they may have 64 bits. */
+/** Includes only the fields that are set, under their API names. Numbers are strings because they may have 64 bits. */
 export function mergedJson(value: MergedValue): object {
   const json: Record<string, unknown> = {};
   for (const field of Object.keys(numbers) as (keyof typeof numbers)[])

@@ -1,5 +1,3 @@
-/** One line on the terminal that tells how far something is. */
-
 import { grouped } from '../../core/coordinator/failure.ts';
 import { redrawLine, type Terminal } from './terminal.ts';
 
@@ -10,7 +8,7 @@ export class ProgressLine {
   readonly #isShown: boolean;
   #shownMs = 0;
 
-  /** `json`: whoever asked for JSON wants no other text. */
+  /** `json` disables the progress line. */
   constructor(terminal: Terminal, json: boolean | undefined) {
     this.#terminal = terminal;
     this.#isShown = terminal.errIsTerminal && json !== true;
@@ -29,12 +27,10 @@ export class ProgressLine {
   }
 }
 
-/** `1 record`, `1,234 records`. */
 export function recordsText(count: number): string {
   return `${grouped(count)} ${count === 1 ? 'record' : 'records'}`;
 }
 
-/** `  7 %`. */
 export function percentText(fraction: number): string {
-  return `${Math.floor(fraction * 100)} %`.padStart(5);
+  return `${Math.floor(fraction * 100)}%`.padStart(4);
 }

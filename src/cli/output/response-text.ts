@@ -1,4 +1,4 @@
-/** How versions, dots, clocks and reports look: to people, and as the stable JSON of `--json`. */
+/** Formats versions, dots, clocks and reports as text, and as the stable JSON of `--json`. */
 
 import { dotText } from '../../core/causality/clocks.ts';
 import { replicaId } from '../../core/identity.ts';
@@ -17,7 +17,7 @@ import { mergedJson, mergedLines } from './merged-text.ts';
 
 const noBytes = new Uint8Array(0);
 
-/** Hex digits of a replica id, shortened as far as all ids at hand stay apart. */
+/** Abbreviates replica IDs to the shortest hex suffix that keeps them distinct. */
 export class ReplicaNames {
   private readonly length: number;
 
@@ -28,18 +28,16 @@ export class ReplicaNames {
     this.length = length;
   }
 
-  /** `f3a91c:1:4`: replica (its last digits), epoch, counter. */
+  /** Formats a dot as replica, epoch and counter: `f3a91c:1:4`. */
   dot(dot: Dot | undefined): string {
     return dot === undefined ? '-' : `${hexOf(dot.replica).slice(-this.length)}:${dot.epoch}:${dot.counter}`;
   }
 
-  /** `{f3a91c:1:4, 02b7de:2:1}`. */
   clock(version: Version): string {
     return `{${(version.clock?.entries ?? []).map((entry) => this.dot(entry)).join(', ')}}`;
   }
 }
 
-/** All dots in these versions, for {@link ReplicaNames}. */
 export function dotsOf(versions: readonly Version[]): Dot[] {
   return versions.flatMap((version) => [
     ...(version.dot === undefined ? [] : [version.dot]),
@@ -51,32 +49,29 @@ function hexOf(replica: number): string {
   return replica.toString(16).padStart(14, '0');
 }
 
-/** `2026-01-31T12:00:00.123456Z`: microseconds, as far as the store keeps them. */
+/** Formats a timestamp with the store's microsecond precision: `2026-01-31T12:00:00.123456Z`. */
 export function timestampText(timestamp: Timestamp): string {
   const seconds = new Date(timestamp.seconds * 1000).toISOString().slice(0, 19);
   return `${seconds}.${String(Math.floor(timestamp.nanos / 1000)).padStart(6, '0')}Z`;
 }
 
-/** The data of a version; nothing for a deletion. */
+/** Returns undefined for a deletion or a CRDT. */
 export function dataOf(version: Version): Uint8Array | undefined {
   return version.body?.$case === 'value' ? version.body.value.data : undefined;
 }
 
-/** `"red"`, or `(deleted)`. */
 export function bodyPreview(version: Version, length?: number): string {
   if (version.body?.$case === 'merged') return mergedLines(version.body.value, length).join('; ');
   const data = dataOf(version);
   return data === undefined ? '(deleted)' : previewValue(data, length);
 }
 
-/** A dot in JSON answers. */
 export function dotJson(dot: Dot | undefined): object | null {
   if (dot === undefined) return null;
   const { replica, epoch, counter } = dot;
   return { replica, epoch, counter, text: dotText({ replica: replicaId(replica), epoch, counter }) };
 }
 
-/** A version in JSON answers. */
 export function versionJson(version: Version): object {
   const value = version.body?.$case === 'value' ? version.body.value : undefined;
   return {
@@ -92,18 +87,16 @@ export function versionJson(version: Version): object {
   };
 }
 
-/** A key in JSON answers. */
 export function keyJson({ bucket, key, group, groupKey }: Key): object {
   if (group === undefined || groupKey === undefined) return { bucket, ...toJsonBytes(key) };
   return { bucket, group: toJsonBytes(group), ...toJsonBytes(groupKey) };
 }
 
-/** A key for people, behind its group if it has one. */
+/** Formats a key, preceded by its group if it has one. */
 export function keyText({ key, group = noBytes, groupKey = noBytes }: Key): string {
   return group.length === 0 ? previewBytes(key) : `${previewBytes(group)} ${previewBytes(groupKey)}`;
 }
 
-/** `found`, `conflict` or `absent`. */
 export function stateText(state: GetResponse_State): 'found' | 'conflict' | 'absent' | 'unknown' {
   switch (state) {
     case GetResponse_State.STATE_FOUND:
@@ -117,7 +110,6 @@ export function stateText(state: GetResponse_State): 'found' | 'conflict' | 'abs
   }
 }
 
-/** The answer of `get --json`. */
 export function getJson(key: Key, response: GetResponse): object {
   return {
     key: keyJson(key),
@@ -141,7 +133,6 @@ function readReportJson(report: ReadReport): object {
   };
 }
 
-/** The report of a write in JSON answers. */
 export function writeReportJson(report: WriteReport | undefined): object | null {
   if (report === undefined) return null;
   return {
@@ -155,19 +146,19 @@ export function writeReportJson(report: WriteReport | undefined): object | null 
   };
 }
 
-/** `at QUORUM: 2 of 3 replicas answered, 2 agreed, coordinated by n1`. */
 export function readReportText(report: ReadReport): string {
   const level = levelText(report.achieved);
-  const repair = report.repairStarted ? ', the others are repaired' : '';
-  return `${level === '' ? '' : `at ${level}: `}${report.replicasAnswered} of ${report.replicasAsked} replicas asked answered, ${report.replicasAgreed} agreed${repair}; coordinated by ${report.coordinator}`;
+  const repair = report.repairStarted ? ', read repair started' : '';
+  return `${level === '' ? '' : `at ${level}: `}${report.replicasAnswered} of ${report.replicasAsked} queried replicas responded, ${report.replicasAgreed} agreed${repair}; coordinated by ${report.coordinator}`;
 }
 
-/** `at QUORUM: 2 replicas acknowledged, 2 of them on disk, coordinated by n1`. */
 export function writeReportText(report: WriteReport): string {
   const level = levelText(report.achieved);
-  const parts = [`${report.acked} replicas acknowledged, ${report.synced} of them on disk`];
-  if (report.hinted > 0) parts.push(`${report.hinted} hints stored`);
-  if (report.replayed) parts.push('this request id was applied before: nothing new was written');
+  const parts = [
+    `${report.acked} ${report.acked === 1 ? 'replica' : 'replicas'} acknowledged, ${report.synced} synced to disk`,
+  ];
+  if (report.hinted > 0) parts.push(`${report.hinted} ${report.hinted === 1 ? 'hint' : 'hints'} stored`);
+  if (report.replayed) parts.push('this request ID was already applied, so nothing new was written');
   return `${level === '' ? '' : `at ${level}: `}${parts.join(', ')}; coordinated by ${report.coordinator}`;
 }
 

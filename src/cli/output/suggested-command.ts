@@ -1,8 +1,8 @@
-/** Commands that a message suggests. People paste them, so they are quoted for the shell and reach the same key and cluster. */
+/** Builds the commands that messages suggest. Users paste them, so they are shell-quoted and target the same key and cluster. */
 
 import { isPlainText } from './bytes-text.ts';
 
-/** The flags of a command that its suggestions repeat. */
+/** The flags that a suggested command copies from the original one. */
 export interface RepeatedFlags {
   readonly endpoint?: readonly string[];
   readonly cluster?: string;
@@ -16,7 +16,7 @@ export interface RepeatedFlags {
   readonly hex?: boolean;
 }
 
-/** `word` as a POSIX shell, bash, zsh and fish read it back. Control characters need `$'...'`, which only bash and zsh read. */
+/** Quotes `word` for a POSIX shell, bash, zsh and fish. Control characters need `$'...'`, which only bash and zsh support. */
 export function shellWord(word: string): string {
   if (!isPlainText(word)) {
     const escaped = word.replace(/[^ -&(-[\]-~]+/g, (run) =>
@@ -29,22 +29,21 @@ export function shellWord(word: string): string {
     : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
-/** A command line for pasting. */
 export function shellCommand(words: readonly string[]): string {
   return words.map(shellWord).join(' ');
 }
 
-/** `kindred status`, and such, for the cluster that `flags` name. */
+/** Builds a `kindred` command for the cluster that `flags` select. */
 export function clusterCommand(flags: RepeatedFlags, ...words: readonly string[]): string {
   return shellCommand(['kindred', ...words, ...targetWords(flags)]);
 }
 
-/** `--dry-run` for `dryRun`. */
+/** Converts `dryRun` to `--dry-run`. */
 export function optionName(flag: string): string {
   return `--${flag.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
-/** The arguments that repeat those of the named flags that were given, in the order of `names`. */
+/** Converts the named flags back to arguments, skipping those that aren't set. */
 export function optionWords<Flags>(flags: Flags, ...names: readonly (keyof Flags & string)[]): string[] {
   return names.flatMap((name) => {
     const value = flags[name];
@@ -53,17 +52,16 @@ export function optionWords<Flags>(flags: Flags, ...names: readonly (keyof Flags
   });
 }
 
-/** `--bucket` unless it is the default, and `--group`. */
 export function bucketWords(flags: RepeatedFlags): string[] {
   return flags.bucket === 'default' ? optionWords(flags, 'group') : optionWords(flags, 'bucket', 'group');
 }
 
-/** `kindred resolve KEY`, and such, for the key and the cluster that a command line named. */
+/** Builds a command such as `kindred resolve KEY` for the bucket and cluster that `flags` select. */
 export function keyCommand(name: string, key: string, flags: RepeatedFlags): string {
   const options = [...bucketWords(flags), ...targetWords(flags)];
   if (flags.base64 === true) return shellCommand(['kindred', name, key, '--base64', ...options]);
   if (flags.hex === true) return shellCommand(['kindred', name, key, '--hex', ...options]);
-  // Control characters do not survive pasting. A key that begins with a dash would be taken for an option.
+  // Control characters don't survive pasting, and a key that starts with a dash would be parsed as an option.
   if (!isPlainText(key) || /[\n\t]/.test(key) || key.startsWith('-')) {
     return shellCommand(['kindred', name, Buffer.from(key).toString('hex'), '--hex', ...options]);
   }
@@ -73,7 +71,7 @@ export function keyCommand(name: string, key: string, flags: RepeatedFlags): str
 function targetWords(flags: RepeatedFlags): string[] {
   const { endpoint = [] } = flags;
   const named = optionWords(flags, 'cluster', 'ca', 'cert', 'key');
-  // A token itself is not repeated, because what is printed may be kept.
+  // Never print a literal token, because the output may be logged.
   const token = flags.token?.startsWith('@') === true ? ['--token', flags.token] : [];
   return [...(endpoint.length === 0 ? [] : ['--endpoint', endpoint.join(',')]), ...named, ...token];
 }

@@ -1,4 +1,4 @@
-/** Tables for people. They have a file of their own because most answers need none, and the library is slow to load. */
+/** Tables are in their own module because the library is slow to load and most commands don't need it. */
 
 import { stripVTControlCharacters } from 'node:util';
 import Table from 'cli-table3';
@@ -7,10 +7,7 @@ import { bytesText } from './bytes-text.ts';
 import { bodyPreview, dataOf, dotsOf, ReplicaNames, timestampText } from './response-text.ts';
 import type { Terminal } from './terminal.ts';
 
-/**
- * Rows under a head, without borders, columns as wide as they must be. Colour is left to the caller. Where a line would be longer
- * than `columns`, each row is a paragraph instead: its first cell, and below it a line for each other cell.
- */
+/** Formats a table without borders. If it would be wider than `columns`, prints each row as a paragraph with one line per cell. */
 export function plainTable(
   head: readonly string[],
   rows: readonly (readonly string[])[],
@@ -63,12 +60,11 @@ function wideTable(head: readonly string[], rows: readonly (readonly string[])[]
     .join('\n')}\n`;
 }
 
-/** Narrowest column in which a sibling can still be read. */
+/** The narrowest column in which a sibling is still readable. */
 const SIBLING_COLUMNS_MIN = 26;
 
 /**
- * Versions side by side, with dots, clocks and times; one below the other where `columns` is too narrow for that.
- * Values are quoted, so that nothing in them can reach the terminal as a command.
+ * Formats siblings side by side, or stacked if `columns` is too narrow. Values are quoted so that they can't control the terminal.
  */
 export function siblingTable(
   versions: readonly Version[],

@@ -4,28 +4,25 @@ import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { escapeControls } from '../../core/control-characters.ts';
 
-/** Standard streams, environment, and the width to print for. */
 export interface Terminal {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   /** Writes results to standard output. Control characters in a string are escaped; bytes are written unchanged. */
   out(text: string | Uint8Array): void;
-  /** Resolves when whoever reads the answers has taken enough for more. Missing: at any time. For answers without an end. */
+  /** Resolves when standard output can accept more, to apply backpressure to streams. If absent, there is no backpressure. */
   outTaken?(): Promise<unknown>;
-  /** Writes notes and errors for people to standard error. Control characters are escaped. */
+  /** Writes notes and errors to standard error. Control characters are escaped. */
   err(text: string): void;
   /** The same streams without escaping, for colors and cursor movement. Undefined if this terminal doesn't escape. */
   readonly unescaped?: Pick<Terminal, 'out' | 'err'>;
   readonly outIsTerminal: boolean;
   readonly errIsTerminal: boolean;
-  /** Columns to print for. */
   readonly columns: number;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** The terminal of this process. */
 export function processTerminal(): Terminal {
   return {
-    // Only looked at by commands that read it, because opening it takes time.
+    // Opening standard input is slow, so do it only on first use.
     get stdin() {
       return process.stdin;
     },
@@ -36,7 +33,7 @@ export function processTerminal(): Terminal {
     err: (text) => void process.stderr.write(text),
     outIsTerminal: process.stdout.isTTY === true,
     errIsTerminal: process.stderr.isTTY === true,
-    // Some terminals say 0.
+    // Some terminals report 0.
     columns: process.stdout.columns || 100,
     environment: process.env,
   };
@@ -59,7 +56,7 @@ export function escapingTerminal(terminal: Terminal): Terminal {
   };
 }
 
-/** The streams for Kindred's own colors and cursor movement. The caller must escape any other text that it writes to them. */
+/** Returns the streams for colors and cursor movement. The caller must escape any other text that it writes to them. */
 export function unescaped(terminal: Terminal): Pick<Terminal, 'out' | 'err'> {
   return terminal.unescaped ?? terminal;
 }
@@ -74,20 +71,20 @@ export function redrawLine(terminal: Terminal, text: string): void {
   unescaped(terminal).err(`\r\u001b[K${escapeControls(text).slice(0, terminal.columns - 1)}`);
 }
 
-/** How many characters of a value to print: `length` on a terminal, and all of them to a pipe or file. */
+/** Returns how many characters of a value to print: `length` on a terminal, and all of them to a pipe or file. */
 export function previewLength({ outIsTerminal }: Pick<Terminal, 'outIsTerminal'>, length: number): number {
   return outIsTerminal ? length : Number.POSITIVE_INFINITY;
 }
 
-/** How long a line may be. Programs that read a pipe get whole tables. */
+/** Returns the maximum line width, which is unlimited for a pipe or file. */
 export function lineColumns({ outIsTerminal, columns }: Pick<Terminal, 'outIsTerminal' | 'columns'>): number {
   return outIsTerminal ? columns : Number.POSITIVE_INFINITY;
 }
 
-/** The most that is read from a pipe. No value may be as large. */
+/** The limit for reading from a pipe, which is far above the largest valid value. */
 const INPUT_BYTES_MAX = 16 * 1024 * 1024;
 
-/** All of standard input. Throws UsageError when it is longer than any value may be. */
+/** Reads all of standard input. Throws UsageError if it exceeds the limit. */
 export async function readStdin(terminal: Terminal): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let length = 0;
@@ -101,7 +98,7 @@ export async function readStdin(terminal: Terminal): Promise<Uint8Array> {
   return Buffer.concat(chunks);
 }
 
-/** The command line asks for something impossible. Nothing was sent. */
+/** An invalid command line. Nothing was sent. */
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }

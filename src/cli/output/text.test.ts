@@ -40,9 +40,12 @@ test.each([
   expect(parseDurationMs(text, 'x')).toBe(ms);
 });
 
-test.each(['', '5', 's', '-1s', '1s 2s', '1w', '0s', '0.1ms', '3651d', '1e3s'])('no duration: %j', (text) => {
-  expect(() => parseDurationMs(text, '--ttl')).toThrow(UsageError);
-});
+test.each(['', '5', 's', '-1s', '1s 2s', '1w', '0s', '0.1ms', '3651d', '1e3s'])(
+  'rejects the duration: %j',
+  (text) => {
+    expect(() => parseDurationMs(text, '--ttl')).toThrow(UsageError);
+  },
+);
 
 test.each([
   [0, '0ms'],
@@ -51,11 +54,11 @@ test.each([
   [3_600_000, '1h'],
   [90_061_000, '1d 1h'],
   [-3, '-3ms'],
-])('%d ms for people', (ms, text) => {
+])('formats %d ms', (ms, text) => {
   expect(formatDurationMs(ms)).toBe(text);
 });
 
-test('small numbers are told well', () => {
+test('formats small numbers', () => {
   expect(formatDurationMs(-0.3)).toBe('0ms');
   expect(formatDurationMs(-3)).toBe('-3ms');
   expect([bytesText(0), bytesText(1), bytesText(2)]).toEqual(['0 bytes', '1 byte', '2 bytes']);
@@ -72,11 +75,11 @@ test('bytes survive base64, base64url and hex', () => {
   );
 });
 
-test.each(['a', '!!!!', 'a=b', 'aaaa=====', 'ab cd'])('no base64: %j', (text) => {
+test.each(['a', '!!!!', 'a=b', 'aaaa=====', 'ab cd'])('rejects invalid base64: %j', (text) => {
   expect(() => parseBase64(text, 'x')).toThrow(UsageError);
 });
 
-test('a preview is one line that no terminal obeys, whatever the bytes', () => {
+test('a preview of any bytes is one line without control characters', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.integer({ min: 20, max: 200 }), (data, length) => {
       const text = previewBytes(data, length);
@@ -91,7 +94,7 @@ test('a preview is one line that no terminal obeys, whatever the bytes', () => {
   expect(decodeText(new Uint8Array([0xef, 0xbb, 0xbf, 0x61]))).toBe('\ufeffa');
 });
 
-test('replica names are as short as they stay apart', () => {
+test('replica names are as short as possible while staying distinct', () => {
   const dot = (replica: number) => ({ replica, epoch: 1, counter: 9 });
   expect(new ReplicaNames([dot(0xabcdef)]).dot(dot(0xabcdef))).toBe('abcdef:1:9');
   const alike = new ReplicaNames([dot(0x1abcdef), dot(0x2abcdef)]);
@@ -110,7 +113,7 @@ function version(text: string, seconds: number, counter = 1): Version {
   });
 }
 
-test('everybody picks the same version, in whatever order they stand', () => {
+test('the picked version does not depend on the order of the siblings', () => {
   const versions = [version('aaa', 1, 1), version('bb', 2, 2), version('ccc', 1, 3), version('d', 2, 4)];
   const reversed = [...versions].reverse();
   expect(latestOf(versions)).toBe(versions[3]);
@@ -131,7 +134,7 @@ test.each([
   expect(unionOfLines(texts)).toBe(union);
 });
 
-test('markers that are left are found, and what looks like them in a value is not', () => {
+test('finds leftover conflict markers, but not similar lines in a value', () => {
   const document = conflictDocument(['a', 'b\n'], ['x', 'y']);
   expect(document).toBe('<<<<<<< [1] x\na\n<<<<<<< [2] y\nb\n>>>>>>>\n');
   expect(hasConflictMarkers(document, ['a', 'b\n'])).toBe(true);
@@ -142,7 +145,7 @@ test('markers that are left are found, and what looks like them in a value is no
   expect(hasConflictMarkers('a\n', ['a', 'b'])).toBe(false);
 });
 
-test('endpoints come from flags, else the environment, else the default', () => {
+test('endpoints come from flags, the environment or the default, in that order', () => {
   expect(parseEndpoints([], undefined)).toEqual([DEFAULT_ENDPOINT]);
   expect(parseEndpoints([], '')).toEqual([DEFAULT_ENDPOINT]);
   expect(parseEndpoints([], 'a:1, b:2')).toEqual(['a:1', 'b:2']);
@@ -151,11 +154,11 @@ test('endpoints come from flags, else the environment, else the default', () => 
     expect(() => parseEndpoints([bad], undefined), bad).toThrow(UsageError);
   }
   expect(() => parseEndpoints(['http://a:1'], undefined)).toThrow('without a scheme');
-  expect(() => parseEndpoints(['::1'], undefined)).toThrow('in brackets, as [::1]:7400');
+  expect(() => parseEndpoints(['::1'], undefined)).toThrow('in brackets, such as [::1]:7400');
   expect(() => parseEndpoints(['10.0.0.256:7400'], undefined)).toThrow('each of its four numbers');
 });
 
-test('quantiles are right to 0.1 %', () => {
+test('quantiles are accurate to 0.1%', () => {
   const histogram = new LatencyHistogram();
   for (let ms = 1; ms <= 1000; ms++) histogram.add(ms);
   expect(histogram.count).toBe(1000);
@@ -187,7 +190,7 @@ test('the ports of a development cluster', async () => {
   }
 });
 
-test('log lines of nodes become one line each, and foreign lines pass', () => {
+test('formats each JSON log line as one line, and passes other lines through', () => {
   const format = lineFormatter('n1', { index: 0, width: 3, colors: picocolors.createColors(false) });
   const line = {
     level: 'warn',
@@ -205,7 +208,7 @@ test('log lines of nodes become one line each, and foreign lines pass', () => {
   expect(format('{broken')).toBe('n1  | {broken');
 });
 
-test('the exit code of a server follows the cause', () => {
+test('the exit code of a server depends on the cause of the error', () => {
   const named = (name: string) => Object.assign(new Error('x'), { name });
   const coded = (code: string) => Object.assign(new Error('x'), { code });
   expect(exitCodeOf(new Error('x'))).toBe(1);
@@ -217,7 +220,7 @@ test('the exit code of a server follows the cause', () => {
   expect(exitCodeOf(coded('EADDRNOTAVAIL'))).toBe(4);
 });
 
-test('what to change when a node cannot listen', () => {
+test('gives advice when a node cannot listen', () => {
   const { config } = parseConfig({
     file: undefined,
     environment: {},
@@ -227,13 +230,13 @@ test('what to change when a node cannot listen', () => {
   const unavailable = (text: string): Error =>
     Object.assign(new Error(text), { code: 'address-unavailable' });
   const elsewhere = startAdvice(unavailable('listen EADDRNOTAVAIL: address not available'), config);
-  expect(elsewhere).toContain('192.0.2.1 is no address of this machine: set listen.host');
+  expect(elsewhere).toContain('192.0.2.1 is not an address of this machine: set listen.host');
   expect(elsewhere).not.toContain('in use');
   expect(startAdvice(unavailable('listen EADDRINUSE'), config)).toContain(
     'ports 1, 2, 3 on 192.0.2.1 is in use',
   );
   expect(startAdvice(unavailable('listen EACCES'), config)).toContain(
-    'choose ports from 1024 on for members.n1',
+    'choose ports of 1024 or higher for members.n1',
   );
   expect(startAdvice(new Error('x'), config)).toBe('');
 });

@@ -1,5 +1,3 @@
-/** Waits for the end of a change of the members. */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ChangeStep,
@@ -11,21 +9,21 @@ import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 
 export interface WatchOptions {
-  /** How often nodes are asked how far they are. */
+  /** The interval between progress polls. */
   readonly lookMs: number;
-  /** The watch fails when no node has answered for so long. Nodes may restart during a change. */
+  /** The watch fails if no node responds for this long. Nodes may restart during a change. */
   readonly silenceMsMax: number;
 }
 
-/** The members and the change, as the first node that answers sees them. Throws CallFailure. */
+/** Returns the status from the first node that responds. Throws CallFailure. */
 export async function askClusterStatus(client: ClusterClient): Promise<ClusterStatus> {
   const { status } = await client.query(ClusterServiceDefinition, 'getClusterStatus', {});
-  if (status === undefined) throw new Error('assertion failed: a status was answered');
+  if (status === undefined) throw new Error('assertion failed: the response has no status');
   return status;
 }
 
 /**
- * Calls `show` with each status until no change is under way on a node that has the map `mapNumber` or a later one. Returns the last
+ * Calls `show` with each status until a node at map version `mapNumber` or later reports no change in progress. Returns the final
  * status. Throws CallFailure.
  */
 export async function watchChange(
@@ -39,7 +37,7 @@ export async function watchChange(
     try {
       const status = await askClusterStatus(client);
       respondedMs = performance.now();
-      // The node that answers may not have the newest map yet.
+      // The responding node may not have the latest map yet.
       if (status.mapNumber >= mapNumber && !isUnderWay(status)) return status;
       show(status);
     } catch (error) {
@@ -49,7 +47,6 @@ export async function watchChange(
   }
 }
 
-/** Whether a change is under way, as the node that answered sees it. */
 export function isUnderWay({ change }: ClusterStatus): boolean {
   if (change === undefined) return false;
   return (

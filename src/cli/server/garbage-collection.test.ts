@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 
 const run = promisify(execFile);
 
-/** Buffers of 10 KiB, of which the newest 300 are in use: 3 GB in all. Prints how many full collections that took. */
+/** Allocates 3 GB in 10 KiB buffers, keeping the newest 300 alive, and prints the number of full collections. */
 const churn = `
   import { constants, PerformanceObserver } from 'node:perf_hooks';
   import { setImmediate } from 'node:timers/promises';
@@ -32,10 +32,10 @@ async function fullCollections(tuned: 'yes' | 'no'): Promise<number> {
   return Number(stdout);
 }
 
-test('buffers cause few full collections, and nothing is said on stderr', async () => {
+test('buffers cause few full collections, and V8 prints no warning', async () => {
   const before = await fullCollections('no');
   const after = await fullCollections('yes');
-  // Other versions of Node are left alone.
+  // The flags apply only to Node 24.
   if (process.versions.node.startsWith('24.')) expect(after).toBeLessThan(before / 2);
   expect(before).toBeGreaterThan(10);
 });

@@ -1,20 +1,19 @@
 /**
- * Settings of V8's garbage collector for processes that serve requests. They change speed, and nothing else.
+ * Tunes V8's garbage collector for processes that serve requests. These flags affect only performance.
  *
- * - V8 counts the bytes of buffers together with the heap. By default every 64 MB of buffers start a full collection, although the
- *   next small one would free nearly all of them. Under writes of 10 KiB that happened ten times a second.
- * - V8 allocates every object in the young generation. By default V8 notes which lines of code make objects that live long, and
- *   allocates their objects in the old generation at once. The lines that decode records are noted so, because the record cache
- *   keeps records. Every request then left garbage in the old generation, and small collections keep alive what such garbage refers
- *   to (nepotism: see `core/renewed-map.ts`). Small collections took ten times as long, and full ones came more often.
+ * - Count buffers toward the heap limit. By default, every 64 MB of buffers triggers a full collection, although the next minor
+ *   collection would free nearly all of them. With 10 KiB writes, that is ten full collections per second.
+ * - Disable pretenuring. Because the record cache retains records, V8 would allocate all decoded records in the old generation.
+ *   Every request would leave garbage there, which keeps young objects alive (nepotism: see `core/renewed-map.ts`). Minor
+ *   collections would take ten times as long, and full collections would be more frequent.
  */
 
 import { setFlagsFromString } from 'node:v8';
 
-/** The version of Node whose V8 has these flags. V8 prints a line on stderr for a flag that it does not know. */
+/** The Node version whose V8 has these flags. V8 prints a warning for an unknown flag. */
 const nodeMajor = '24';
 
-/** Applies the settings to this process. Call it before the first request, because code that is compiled already does not change. */
+/** Call this before the first request, because the flags don't affect code that is already compiled. */
 export function tuneGarbageCollection(nodeVersion: string = process.versions.node): void {
   if (nodeVersion.split('.')[0] !== nodeMajor) return;
   setFlagsFromString('--external-memory-accounted-in-global-limit');

@@ -1,6 +1,6 @@
 /**
- * Several nodes on one host, each a process of its own: a node has one JavaScript thread, so this is how a machine with many cores
- * is used. They share a zone, so that no key has two of its copies here.
+ * Runs several nodes on one host, each in its own process, to use many cores even though a node has one JavaScript thread. The
+ * nodes share a zone, so that no key has two replicas on this host.
  */
 
 import { existsSync } from 'node:fs';
@@ -20,24 +20,23 @@ import { loadConfig, type ServerFlags, serverArguments } from './server-settings
 import { openServingOutput } from './serving-output.ts';
 import { surviveBrokenConnections } from './uncaught-errors.ts';
 
-/** A node that ended by itself is started again after this, and after twice as long each time. */
+/** The delay before restarting a node that exited. It doubles with each restart. */
 const RESTART_MS_MIN = 1_000;
 const RESTART_MS_MAX = 30_000;
-/** After this long without an end the next pause is the first again. */
+/** The backoff resets after a node has run for this long. */
 const SETTLED_MS = 60_000;
-/** How long the host collects the number of lost log lines before it tells the nodes, whose metrics show it. */
+/** How long the host batches counts of lost log lines before it sends them to the nodes for their metrics. */
 const LINES_LOST_MS = 1_000;
-/** Beyond the time for draining, before a node that does not stop is killed. */
+/** The time after the drain deadline before a node is killed. */
 const STOP_GRACE_MS = 10_000;
 
-/** Ends that starting again would not mend. */
+/** Exit codes that a restart wouldn't fix. */
 const NOT_RESTARTED: ReadonlySet<number> = new Set([
   SERVER_EXIT.usage,
   SERVER_EXIT.storage,
   SERVER_EXIT.portInUse,
 ]);
 
-/** One of the nodes, as it is to be run. */
 export interface HostNode {
   readonly id: string;
   readonly flags: ServerFlags;
@@ -45,8 +44,8 @@ export interface HostNode {
 }
 
 /**
- * The nodes that `--nodes` names. Each keeps its data in a directory of its own name below the one that is configured. Throws
- * ConfigError: unknown or doubled names, or members that do not share a zone.
+ * Configures the nodes of `--nodes`, each with its own subdirectory of the data directory. Throws ConfigError for unknown or
+ * duplicate IDs, or if the nodes don't share a zone.
  */
 export function planHostNodes(
   ids: readonly string[],
@@ -54,8 +53,8 @@ export function planHostNodes(
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
 ): readonly HostNode[] {
   if (new Set(ids).size !== ids.length || ids.some((id) => id === ''))
-    throw new ConfigError([`--nodes ${ids.join(',')}: name each node once, separated by commas`]);
-  if (flags.node !== undefined) throw new ConfigError(['--node and --nodes are both given: choose one']);
+    throw new ConfigError([`--nodes ${ids.join(',')}: list each node once, separated by commas`]);
+  if (flags.node !== undefined) throw new ConfigError(['--node and --nodes cannot be used together']);
   const nodes = ids.map((id) => {
     const { config } = loadConfig({ ...flags, node: id }, terminal);
     const data = dataOf(config.storage.path, id);
@@ -63,40 +62,40 @@ export function planHostNodes(
   });
   const zones = new Map(nodes.map(({ id, config }) => [id, ownMember(config).zone]));
   if (new Set(zones.values()).size > 1) {
-    const list = [...zones].map(([id, zone]) => `${id} in ${zone === '' ? 'none' : zone}`).join(', ');
+    const list = [...zones].map(([id, zone]) => `${id} in ${zone === '' ? 'no zone' : zone}`).join(', ');
     throw new ConfigError([
-      `--nodes: nodes on one host must share a zone, or a key may have two of its copies on it: ${list}. ` +
-        'Give all members of a host the same zone, as its name, and each host another. Once there are data, zones cannot change: ' +
-        'then start each node by itself, with --node',
+      `--nodes: nodes on one host must share a zone, or the host could store two replicas of a key: ${list}. ` +
+        'Give each host its own zone, such as its name, and use it for all members on that host. Zones cannot change once the cluster has data; ' +
+        'in that case, start each node separately with --node',
     ]);
   }
   return nodes;
 }
 
-/** Names of what a store has in its directory. */
+/** The subdirectories that indicate an existing store. */
 const STORE_FOLDERS = ['lsm', 'btree'];
 
-/** The default names the node already; a directory that is configured is for all of them. */
+/** The default path already ends with the node's ID, but a configured path is shared by all nodes. */
 function dataOf(path: string, id: string): string {
   if (basename(path) === id) return path;
   if (STORE_FOLDERS.some((folder) => existsSync(join(path, folder)))) {
     throw new ConfigError([
-      `--nodes: ${path} holds the data of one node, which was started with --node: with --nodes each node has a directory of its own ` +
-        `below it. Stop that node, move its data to ${join(path, 'ID')} with its id, and start again; started now, it would be empty`,
+      `--nodes: ${path} holds the data of a node that was started with --node, but with --nodes each node uses its own subdirectory ` +
+        `and would start empty. Stop that node, move its data to ${join(path, 'ID')} (where ID is the node's ID), and try again`,
     ]);
   }
   return join(path, id);
 }
 
-/** Runs the nodes until they are asked to stop (`stopped`), or none can go on. Resolves with the exit code. */
+/** Supervises the nodes until `stop` is called or all of them have failed permanently. */
 export class HostNodes {
   readonly #nodes: readonly HostNode[];
   readonly #output: LogOutput;
-  /** Log lines of each node that could not be written. */
+  /** The number of log lines that could not be written, by node. */
   readonly #linesLost = new Map<string, number>();
   readonly #cluster: DevCluster;
   readonly #ended = Promise.withResolvers<number>();
-  /** Pause before the next start of a node, and when it was last started. */
+  /** Each node's next restart delay and last start time. */
   readonly #restarts = new Map<string, { pauseMs: number; startedMs: number }>();
   readonly #givenUp = new Set<string>();
   readonly #restartTimers = new Set<NodeJS.Timeout>();
@@ -109,7 +108,7 @@ export class HostNodes {
     this.#output = openServingOutput(process.stdout, {
       timers: this.#timers,
       onRecovered: (linesLost) =>
-        this.#say('error', 'the log could not be written for a while, and lines are missing', { linesLost }),
+        this.#say('error', 'log output has recovered, but some lines were lost', { linesLost }),
     });
     const [first] = nodes as [HostNode];
     this.#cluster = new DevCluster(
@@ -140,14 +139,14 @@ export class HostNodes {
   async run(): Promise<number> {
     process.once('exit', () => this.#cluster.killAllNow());
     surviveBrokenConnections({
-      onBrokenConnection: ({ message }) => this.#say('warn', `a connection broke: ${message}`),
-      onBug: (error) => this.#say('fatal', `a defect ends all nodes of this host: ${inspect(error)}`),
+      onBrokenConnection: ({ message }) => this.#say('warn', `connection error: ${message}`),
+      onBug: (error) =>
+        this.#say('fatal', `stopping all nodes on this host after an internal error: ${inspect(error)}`),
     });
     for (const { id } of this.#nodes) this.#start(id);
     return await this.#ended.promise;
   }
 
-  /** Asks all nodes to drain and stop. */
   stop(): void {
     if (this.#stopping) return;
     this.#stopping = true;
@@ -163,9 +162,7 @@ export class HostNodes {
     const failed = nodes.filter(({ how }) => how !== `exit code ${SERVER_EXIT.ok}`);
     for (const { id, how } of failed) {
       const reason =
-        how === 'signal SIGKILL'
-          ? 'did not stop in time and was killed'
-          : `has failed while it stopped: ${how}`;
+        how === 'signal SIGKILL' ? 'did not stop in time and was killed' : `failed during shutdown: ${how}`;
       this.#say('error', `${id} ${reason}`, { node: id });
     }
     return failed.length === 0 ? SERVER_EXIT.ok : SERVER_EXIT.failed;
@@ -180,7 +177,7 @@ export class HostNodes {
   #died(id: string, how: string, exitCode: number | undefined): void {
     if (this.#stopping) return;
     if (exitCode !== undefined && NOT_RESTARTED.has(exitCode)) {
-      this.#say('error', `${id} has ended (${how}) and is not started again: see its last lines`, {
+      this.#say('error', `${id} exited (${how}) and will not be restarted: see its last log lines`, {
         node: id,
       });
       this.#givenUp.add(id);
@@ -191,7 +188,7 @@ export class HostNodes {
     const settled = performance.now() - restart.startedMs > SETTLED_MS;
     const pauseMs = settled ? RESTART_MS_MIN : restart.pauseMs;
     this.#restarts.set(id, { ...restart, pauseMs: Math.min(RESTART_MS_MAX, 2 * pauseMs) });
-    this.#say('warn', `${id} has ended (${how}); it is started again in ${pauseMs / 1000} s`, { node: id });
+    this.#say('warn', `${id} exited (${how}); restarting it in ${pauseMs / 1000} s`, { node: id });
     const timer = setTimeout(() => {
       this.#restartTimers.delete(timer);
       this.#start(id);
@@ -199,11 +196,10 @@ export class HostNodes {
     this.#restartTimers.add(timer);
   }
 
-  /** Writes a line of the node `id`. */
   #writeLine(id: string, line: string): void {
     if (this.#output.write(`${line}\n`)) return;
     this.#linesLost.set(id, (this.#linesLost.get(id) ?? 0) + 1);
-    // Lines may be lost by the thousand: the node is told once for all that are lost soon.
+    // Thousands of lines may be lost at once, so batch the notifications.
     this.#tellingLinesLost ??= this.#timers.after(LINES_LOST_MS, () => {
       this.#tellingLinesLost = undefined;
       for (const [node, logLinesLost] of this.#linesLost)
@@ -211,14 +207,14 @@ export class HostNodes {
     });
   }
 
-  /** Writes a line of the host itself. */
+  /** Logs a message from the supervisor itself. */
   #say(level: 'warn' | 'error' | 'fatal', msg: string, fields: object = {}): void {
     const time = new Date().toISOString();
     this.#output.write(`${JSON.stringify({ level, time, ...fields, msg })}\n`);
   }
 }
 
-/** What a node sees of the environment: all but what the command line of each node says. */
+/** Removes the variables that each node's command line overrides. */
 function environmentOfNode(
   environment: Readonly<Record<string, string | undefined>>,
 ): Record<string, string | undefined> {

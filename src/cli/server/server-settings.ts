@@ -1,4 +1,4 @@
-/** From the command line of `kindred server` to a checked configuration. */
+/** Builds a validated configuration from the command line of `kindred server`. */
 
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
@@ -10,7 +10,6 @@ import { collect } from '../client/request-options.ts';
 import { expandHome, resolveDataPath } from '../home-path.ts';
 import type { Terminal } from '../output/terminal.ts';
 
-/** Flags of `kindred server`, by the names commander gives them. */
 export interface ServerFlags {
   readonly config?: string;
   readonly node?: string;
@@ -26,7 +25,7 @@ export interface ServerFlags {
   readonly set: readonly string[];
 }
 
-/** Adds the options that set knobs. Every knob can be set with `--set`; the common ones have names of their own. */
+/** `--set` can change any setting. The common settings also have their own options. */
 export function addServerOptions(command: Command): Command {
   return command
     .option('-c, --config <file>', 'YAML configuration file (default: $KINDRED_CONFIG)')
@@ -64,7 +63,7 @@ export function addServerOptions(command: Command): Command {
     );
 }
 
-/** The arguments that mean these flags. */
+/** Converts the flags back to arguments. */
 export function serverArguments(flags: ServerFlags): string[] {
   const named: readonly (readonly [name: string, value: string | undefined])[] = [
     ['--config', flags.config],
@@ -85,13 +84,13 @@ export function serverArguments(flags: ServerFlags): string[] {
   ];
 }
 
-/** The configuration that flags, environment and file make together. Throws ConfigError. */
+/** Merges the flags, the environment and the configuration file. Throws ConfigError. */
 export function loadConfig(
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
 ): { readonly config: Config; readonly warnings: readonly string[] } {
   // `--config "$FILE"` with a variable that was never set must not start a node with defaults.
-  if (flags.config === '') throw new ConfigError(['--config is empty: name a file, or leave it out']);
+  if (flags.config === '') throw new ConfigError(['--config is empty: specify a file or omit the option']);
   const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
   return parseConfig({
     file: name === undefined || name === '' ? undefined : openConfigFile(name),
@@ -127,7 +126,7 @@ function configFlags(flags: ServerFlags): ConfigFlag[] {
   for (const setting of flags.set) {
     const split = setting.indexOf('=');
     if (split < 1)
-      throw new ConfigError([`--set ${setting}: must be path=value, as timeouts.request_ms=3000`]);
+      throw new ConfigError([`--set ${setting}: must be path=value, such as timeouts.request_ms=3000`]);
     const path = setting.slice(0, split);
     result.push({ path, value: setting.slice(split + 1), name: `--set ${path}` });
   }

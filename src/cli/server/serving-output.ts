@@ -1,11 +1,11 @@
 /**
- * Standard output and standard error of a command that serves (`server`, `dev`). A client command may wait for a slow reader, and
- * may end when its reader is gone. A node may do neither, because serving matters more than its log.
+ * The standard streams of `server` and `dev`. Unlike a client command, a node must never block on a slow reader or exit when the
+ * reader is gone, because serving matters more than logging.
  */
 
 import { LogOutput, type LogOutputDependencies } from '../../observe/log-output.ts';
 
-/** Opens one of the standard streams of this process. At the end of the process the lines that wait get a last chance. */
+/** Opens a standard stream for logging. When the process exits, it makes one last attempt to write the buffered lines. */
 export function openServingOutput(
   stream: NodeJS.WriteStream & { readonly fd: number },
   dependencies: LogOutputDependencies,
@@ -17,15 +17,15 @@ export function openServingOutput(
   return output;
 }
 
-/** Libraries may still print to the stream themselves. If its reader is gone by then, that is no reason to end. */
+/** Libraries may still write to the stream directly, and a closed pipe must not end the process. */
 function ignoreErrors(stream: NodeJS.WriteStream): void {
   stream.removeAllListeners('error');
   stream.on('error', () => {});
 }
 
 /**
- * Node opens a pipe without blocking, but has a terminal block: Ctrl-S would stop the node. Files have no handle, and never say
- * "try again". Node has no public function for this, and restores the mode of the descriptor when the process exits.
+ * Node makes pipes nonblocking but leaves terminals blocking, so Ctrl-S would freeze the node. Files have no handle and never
+ * return EAGAIN. Node has no public API for this, and it restores the descriptor's mode on exit.
  */
 function doNotBlock(stream: NodeJS.WriteStream): void {
   const { _handle } = stream as { _handle?: { setBlocking?(blocking: boolean): void } };

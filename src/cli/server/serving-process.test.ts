@@ -1,4 +1,4 @@
-/** What a command that serves does with its output and with errors, seen from outside: each test runs a small program. */
+/** Tests the output and error handling of a serving process from the outside, by running small programs. */
 
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Readable } from 'node:stream';
@@ -21,7 +21,7 @@ async function outcomeOf(
   return { out, err, code: await code };
 }
 
-test('the last lines before an exit reach a reader that is slower than they are written', async () => {
+test('a slow reader receives the last lines before an exit', async () => {
   const lines = 2_000;
   const { out, err, code } = await outcomeOf(
     run(`
@@ -38,7 +38,7 @@ test('the last lines before an exit reach a reader that is slower than they are 
   expect(code).toBe(3);
 });
 
-test('a connection that breaks where nobody listens ends nothing, and a defect still does', async () => {
+test('the process survives an unhandled connection error, but exits on a bug', async () => {
   const { out, err, code } = await outcomeOf(
     run(`
       import { createServer, connect } from 'node:net';

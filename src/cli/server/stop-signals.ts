@@ -1,21 +1,18 @@
-/** The signals that ask a command that serves to stop. */
-
 import { isatty } from 'node:tty';
 
 const standardStreams = [0, 1, 2];
 
 /**
- * Calls `stop` for each signal that asks this process to stop: SIGTERM, SIGINT, and SIGHUP when its terminal is closed. Returns a
- * function that removes the listeners.
+ * Calls `stop` on SIGTERM, on SIGINT, and on SIGHUP when the terminal closes. Returns a function that removes the listeners.
  *
- * A process without a terminal was started with nohup or by a service manager, and shall outlive the terminal that it was
- * started from, so SIGHUP does nothing there. Node has already undone the setting by which nohup says so.
+ * A process without a terminal was started by nohup or a service manager, so it ignores SIGHUP. It can't detect nohup directly,
+ * because Node resets the signal disposition at startup.
  */
 export function onStopSignal(stop: (signal: string) => void): () => void {
   const hasTerminal = standardStreams.some((fd) => isatty(fd));
   let hungUp = false;
   const onHangup = (signal: string): void => {
-    // The shell and the kernel each send one when a terminal is closed, so the second is no order to hurry.
+    // The shell and the kernel each send SIGHUP when a terminal closes, so a second one must not force an exit.
     if (!hasTerminal || hungUp) return;
     hungUp = true;
     stop(signal);

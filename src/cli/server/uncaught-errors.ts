@@ -1,10 +1,9 @@
-/** What a command that serves does with an error that nobody has caught. */
+/** Handles uncaught errors in `server` and `dev`. */
 
 import { SERVER_EXIT } from '../exit-code.ts';
 
-/** Where uncaught errors are told. */
 export interface UncaughtErrorLog {
-  /** A connection broke, and the process goes on. */
+  /** The process continues after this call. */
   onBrokenConnection(error: Error): void;
   /** The process ends after this call. */
   onBug(error: unknown): void;
@@ -17,7 +16,7 @@ const socketCalls: ReadonlySet<string | undefined> = new Set([
   'shutdown',
   'write',
 ]);
-/** Errors that only sockets and pipes have. A failed disk has others, and must end the process. */
+/** Error codes that only sockets and pipes produce. A disk failure has other codes, and must end the process. */
 const socketCodes: ReadonlySet<string | undefined> = new Set([
   'ECONNABORTED',
   'ECONNREFUSED',
@@ -31,14 +30,14 @@ const socketCodes: ReadonlySet<string | undefined> = new Set([
   'ETIMEDOUT',
 ]);
 
-/** Whether this is what a socket or pipe emits when the other end, or the network between, is gone. */
+/** Returns true for the errors that a socket or pipe emits when the other end or the network is gone. */
 export function isBrokenConnection(error: unknown): error is Error {
   if (!(error instanceof Error)) return false;
   const { code, syscall } = error as NodeJS.ErrnoException;
   return socketCodes.has(code) && socketCalls.has(syscall);
 }
 
-/** From now on a broken connection does not end this process. Any other uncaught error still does, with exit code 1. */
+/** Keeps the process alive after an uncaught connection error. Any other uncaught error ends it with exit code 1. */
 export function surviveBrokenConnections(log: UncaughtErrorLog): void {
   process.on('uncaughtException', (error: unknown) => {
     if (isBrokenConnection(error)) {
