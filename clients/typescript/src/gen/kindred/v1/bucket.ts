@@ -27,18 +27,21 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/bucket.proto";
 
-/** What becomes of versions that raced. */
+/** How a bucket handles concurrent writes to a key. */
 export const ConflictPolicy = {
   /** CONFLICT_POLICY_UNSPECIFIED - Never sent. */
   CONFLICT_POLICY_UNSPECIFIED: 0,
-  /** CONFLICT_POLICY_SIBLINGS - All are kept as siblings until a client resolves them. */
+  /** CONFLICT_POLICY_SIBLINGS - Keeps all concurrent versions as siblings until a client resolves them. */
   CONFLICT_POLICY_SIBLINGS: 1,
   /**
-   * CONFLICT_POLICY_LAST_WRITE_WINS - One is kept: the one written last by Version.written_at, ties decided alike on every node.
-   * Writes that raced are lost but for that one.
+   * CONFLICT_POLICY_LAST_WRITE_WINS - Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * break ties in the same way.
    */
   CONFLICT_POLICY_LAST_WRITE_WINS: 2,
-  /** CONFLICT_POLICY_LINEARIZABLE - None race: each operation on a key happens at one moment, and writes can have conditions. Needs a majority of the key's replicas. */
+  /**
+   * CONFLICT_POLICY_LINEARIZABLE - Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * Operations require a majority of the key's replicas.
+   */
   CONFLICT_POLICY_LINEARIZABLE: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -90,67 +93,67 @@ export function conflictPolicyToJSON(object: ConflictPolicy): string {
   }
 }
 
-/** How the keys of one bucket are kept. All values are the effective ones, defaults filled in. */
+/** The effective settings of a bucket, with defaults filled in. */
 export interface Bucket {
-  /** 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. */
+  /** The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. */
   name: string;
-  /**
-   * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-   * number of nodes if there are fewer.
-   */
+  /** The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer. */
   replication: number;
-  /** The level of reads that name none. Default: QUORUM. */
+  /** The consistency level of reads that don't specify one. Default: `QUORUM`. */
   defaultRead: ConsistencyLevel;
-  /** The level of writes that name none. Default: QUORUM. */
+  /** The consistency level of writes that don't specify one. Default: `QUORUM`. */
   defaultWrite: ConsistencyLevel;
-  /** Whether writes that do not say count nodes that stand in for replicas. Default: STRICT. */
+  /**
+   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * `HANDOFF_STRICT`.
+   */
   defaultHandoff: Handoff;
-  /** The durability of writes that name none. Default: SYNC_QUORUM. */
+  /** The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`. */
   defaultDurability: Durability;
-  /** What becomes of versions that raced. Default: SIBLINGS. */
+  /** How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`. */
   conflictPolicy: ConflictPolicy;
-  /** What writes without a context do. Default: OVERWRITE. */
+  /** How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`. */
   defaultBlindWrite: BlindWrite;
-  /** From this many siblings of one key on the node warns. Default: 25. */
+  /** The number of siblings of one key at which the node starts to warn. Default: 25. */
   warnSiblings: number;
   /**
-   * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-   * repair, and the write that resolves, never are. Default: 100.
+   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    */
   maxSiblings: number;
-  /** How long values live whose write does not say. Unset (default): for ever. */
+  /** The TTL of values that are written without an expiration. Default: unset, which means that they never expire. */
   defaultTtl:
     | Duration
     | undefined;
-  /** The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default. */
+  /** The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting. */
   maxValueBytes: number;
 }
 
-/** Asks for one bucket. */
+/** A request for one bucket. */
 export interface GetBucketRequest {
-  /** Which bucket. Empty: "default". */
+  /** The name of the bucket. Default: the bucket `default`. */
   name: string;
 }
 
-/** One bucket. */
+/** The requested bucket. */
 export interface GetBucketResponse {
-  /** The bucket. */
+  /** The bucket and its settings. */
   bucket: Bucket | undefined;
 }
 
-/** Asks for one page of the list of buckets. */
+/** A request for one page of buckets. */
 export interface ListBucketsRequest {
-  /** At most this many buckets: up to 1,000. 0 (default): 1,000. */
+  /** The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000. */
   pageSize: number;
-  /** Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start. */
+  /** The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page. */
   pageToken: string;
 }
 
-/** One page of the list of buckets. */
+/** One page of buckets. */
 export interface ListBucketsResponse {
   /** The buckets, sorted by name. */
   buckets: Bucket[];
-  /** Where the next page starts. Empty: there is none. */
+  /** The token for the next page. It is empty on the last page. */
   nextPageToken: string;
 }
 
@@ -772,13 +775,13 @@ export const ListBucketsResponse: MessageFns<ListBucketsResponse> = {
   },
 };
 
-/** Shows the buckets of the cluster. They come from its configuration, so this service only reads. */
+/** Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`. */
 export type BucketServiceDefinition = typeof BucketServiceDefinition;
 export const BucketServiceDefinition = {
   name: "BucketService",
   fullName: "kindred.v1.BucketService",
   methods: {
-    /** Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN. */
+    /** Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). */
     getBucket: {
       name: "GetBucket",
       requestType: GetBucketRequest as typeof GetBucketRequest,
@@ -787,7 +790,7 @@ export const BucketServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows all buckets, sorted by name, page by page. */
+    /** Returns one page of the buckets, sorted by name. */
     listBuckets: {
       name: "ListBuckets",
       requestType: ListBucketsRequest as typeof ListBucketsRequest,
@@ -800,9 +803,9 @@ export const BucketServiceDefinition = {
 } as const;
 
 export interface BucketServiceImplementation<CallContextExt = {}> {
-  /** Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN. */
+  /** Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). */
   getBucket(request: GetBucketRequest, context: CallContext & CallContextExt): Promise<DeepPartial<GetBucketResponse>>;
-  /** Shows all buckets, sorted by name, page by page. */
+  /** Returns one page of the buckets, sorted by name. */
   listBuckets(
     request: ListBucketsRequest,
     context: CallContext & CallContextExt,
@@ -810,9 +813,9 @@ export interface BucketServiceImplementation<CallContextExt = {}> {
 }
 
 export interface BucketServiceClient<CallOptionsExt = {}> {
-  /** Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN. */
+  /** Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). */
   getBucket(request: DeepPartial<GetBucketRequest>, options?: CallOptions & CallOptionsExt): Promise<GetBucketResponse>;
-  /** Shows all buckets, sorted by name, page by page. */
+  /** Returns one page of the buckets, sorted by name. */
   listBuckets(
     request: DeepPartial<ListBucketsRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -15,61 +15,64 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/diagnostic.proto";
 
-/** Asks what the replicas of one key hold. */
+/** A request to inspect the replicas of one key. */
 export interface InspectKeyRequest {
-  /** Which key. Required. */
+  /** The key to inspect. Required. */
   key:
     | Key
     | undefined;
-  /** Fill Value.data of the versions. Default: false. */
+  /** Whether to include `Value.data` in the versions. Default: false. */
   includeData: boolean;
 }
 
-/** What the replicas of one key hold. */
+/** What the replicas of one key store. */
 export interface InspectKeyResponse {
-  /** One view for each replica, in preference order; also for those that did not answer. */
+  /** One view for each replica, in preference order, including replicas that didn't respond. */
   replicas: ReplicaView[];
-  /** All views merged: what a read at ALL would find, deletions and expired versions included. */
+  /** The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions. */
   merged: Version[];
-  /** What this means, in a sentence or two for people. */
+  /** A human-readable summary of one or two sentences. */
   explanation: string;
 }
 
-/** What one replica holds for one key. */
+/** What one replica stores for one key. */
 export interface ReplicaView {
-  /** The id of the node. */
+  /** The ID of the node. */
   nodeId: string;
-  /** Whether it is one of the N replicas of the key. */
+  /** Whether the node is one of the key's N replicas. */
   home: boolean;
-  /** Whether it answers the answering node. */
+  /** The state of the node as the responding node sees it. */
   state: NodeState;
-  /** The versions it holds, deletions and expired ones included, sorted by dot. */
+  /** The stored versions, including deletions and expired values, sorted by dot. */
   versions: Version[];
-  /** The clock of its whole record in readable form, for people only. Empty: it holds no record. */
+  /** The vector clock of the whole record, formatted for display only. It is empty if the node has no record. */
   contextText: string;
-  /** The size of its record, in bytes. 0: it holds none. */
+  /** The size of the record in bytes, or 0 if the node has no record. */
   storedBytes: number;
-  /** Why it gave no answer. Unset: it answered. */
+  /** Why the node didn't respond. It is unset if the node responded. */
   error:
     | ItemStatus
     | undefined;
-  /** Its stored record failed its checksum: it will not be served, and is repaired from the others. */
+  /**
+   * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+   * other replicas.
+   */
   damaged: boolean;
 }
 
-/** Asks how the answering node is doing. */
+/** A request for the status of the responding node. */
 export interface GetNodeStatusRequest {
 }
 
-/** How the answering node is doing. */
+/** The status of the responding node. */
 export interface GetNodeStatusResponse {
-  /** The node itself. */
+  /** The responding node. */
   node:
     | Node
     | undefined;
-  /** Its most telling figures, by name; names end in their unit. More are at /metrics. */
+  /** The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more. */
   gauges: { [key: string]: number };
-  /** What somebody should look at, one sentence each. Empty: nothing. */
+  /** The problems that need an operator's attention, one sentence each. The list is empty if there are none. */
   alarms: string[];
 }
 
@@ -78,69 +81,69 @@ export interface GetNodeStatusResponse_GaugesEntry {
   value: number;
 }
 
-/** Asks what the answering node is busy with. */
+/** A request for the busiest keys and callers. */
 export interface GetHotSpotsRequest {
-  /** How many of each kind: up to 100. 0: 10. */
+  /** The maximum number of entries in each list, up to 100. Default: 0, which means 10. */
   limit: number;
 }
 
-/** What the answering node is busy with, by a sample of the operations that clients have asked it for. */
+/** The busiest keys and callers, estimated from a sample of the client operations that the node received. */
 export interface GetHotSpotsResponse {
-  /** How long it was looked at. Unset: ten seconds have not passed since the node began. */
+  /** The length of the sampling period. It is unset during the first ten seconds after the node starts. */
   period:
     | Duration
     | undefined;
-  /** All operations on keys, each second, about. */
+  /** The estimated rate of all operations on keys. */
   operationsPerSecond: number;
-  /** The keys that were read most, the most wanted one first. */
+  /** The most frequently read keys, busiest first. */
   read: HotKey[];
-  /** The keys that were written most, likewise. */
+  /** The most frequently written keys, busiest first. */
   written: HotKey[];
-  /** Who has asked for most. */
+  /** The callers that sent the most operations. */
   callers: HotCaller[];
 }
 
-/** A key that many want. */
+/** A frequently used key. */
 export interface HotKey {
   /** The key. */
   key:
     | Key
     | undefined;
-  /** Operations each second, about. */
+  /** The estimated rate of operations on the key. */
   operationsPerSecond: number;
 }
 
-/** A caller that asks for much. */
+/** A caller that sends many operations. */
 export interface HotCaller {
-  /** The identity; where nobody has set up who may do what, the address of the client's machine. */
+  /** The caller's identity, or the address of the client's machine if access control is not set up. */
   name: string;
-  /** Operations each second, about. */
+  /** The estimated rate of the caller's operations. */
   operationsPerSecond: number;
 }
 
-/** Asks how far the replicas differ. */
+/** A request to measure how much the replicas differ. */
 export interface MeasureDivergenceRequest {
-  /** Only keys of this bucket. Empty: of all. */
+  /** The bucket to sample. Default: all buckets. */
   bucket: string;
-  /** How many keys to draw: up to 10,000. 0: 1,000. */
+  /** The number of keys to sample, up to 10,000. Default: 0, which means 1,000. */
   sampleKeys: number;
 }
 
-/** How far the replicas differ. */
+/** How much the replicas differ. */
 export interface MeasureDivergenceResponse {
-  /** How many keys were compared on all their replicas; less than asked for where the node holds less. */
+  /** The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys. */
   sampled: number;
-  /** Of those, on how many the replicas held different things. */
+  /** The number of compared keys whose replicas differed. */
   divergent: number;
-  /** How many keys could not be compared, because a replica gave no answer. */
+  /** The number of keys that couldn't be compared because a replica didn't respond. */
   unknown: number;
-  /** The age of the oldest write that a replica lacked. Unset: none. */
+  /** The age of the oldest write that a replica was missing. It is unset if no write was missing. */
   oldestDivergence:
     | Duration
     | undefined;
   /**
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    */
   unansweredBy: string[];
 }
@@ -1425,13 +1428,13 @@ export const MeasureDivergenceResponse: MessageFns<MeasureDivergenceResponse> = 
   },
 };
 
-/** Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing. */
+/** Reports the contents of replicas and the health of a node. These methods never change or repair data. */
 export type DiagnosticServiceDefinition = typeof DiagnosticServiceDefinition;
 export const DiagnosticServiceDefinition = {
   name: "DiagnosticService",
   fullName: "kindred.v1.DiagnosticService",
   methods: {
-    /** Asks every replica of a key what it holds, and shows their answers side by side. */
+    /** Queries every replica of a key and returns what each one stores. */
     inspectKey: {
       name: "InspectKey",
       requestType: InspectKeyRequest as typeof InspectKeyRequest,
@@ -1440,7 +1443,7 @@ export const DiagnosticServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows how the answering node is doing. */
+    /** Returns the status of the responding node. */
     getNodeStatus: {
       name: "GetNodeStatus",
       requestType: GetNodeStatusRequest as typeof GetNodeStatusRequest,
@@ -1449,7 +1452,7 @@ export const DiagnosticServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Names the keys and callers that the answering node has been busy with for the last ten seconds or so. */
+    /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
     getHotSpots: {
       name: "GetHotSpots",
       requestType: GetHotSpotsRequest as typeof GetHotSpotsRequest,
@@ -1458,7 +1461,7 @@ export const DiagnosticServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now. */
+    /** Takes a random sample of the responding node's keys and counts those whose replicas currently differ. */
     measureDivergence: {
       name: "MeasureDivergence",
       requestType: MeasureDivergenceRequest as typeof MeasureDivergenceRequest,
@@ -1471,22 +1474,22 @@ export const DiagnosticServiceDefinition = {
 } as const;
 
 export interface DiagnosticServiceImplementation<CallContextExt = {}> {
-  /** Asks every replica of a key what it holds, and shows their answers side by side. */
+  /** Queries every replica of a key and returns what each one stores. */
   inspectKey(
     request: InspectKeyRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<InspectKeyResponse>>;
-  /** Shows how the answering node is doing. */
+  /** Returns the status of the responding node. */
   getNodeStatus(
     request: GetNodeStatusRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetNodeStatusResponse>>;
-  /** Names the keys and callers that the answering node has been busy with for the last ten seconds or so. */
+  /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
   getHotSpots(
     request: GetHotSpotsRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetHotSpotsResponse>>;
-  /** Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now. */
+  /** Takes a random sample of the responding node's keys and counts those whose replicas currently differ. */
   measureDivergence(
     request: MeasureDivergenceRequest,
     context: CallContext & CallContextExt,
@@ -1494,22 +1497,22 @@ export interface DiagnosticServiceImplementation<CallContextExt = {}> {
 }
 
 export interface DiagnosticServiceClient<CallOptionsExt = {}> {
-  /** Asks every replica of a key what it holds, and shows their answers side by side. */
+  /** Queries every replica of a key and returns what each one stores. */
   inspectKey(
     request: DeepPartial<InspectKeyRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<InspectKeyResponse>;
-  /** Shows how the answering node is doing. */
+  /** Returns the status of the responding node. */
   getNodeStatus(
     request: DeepPartial<GetNodeStatusRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetNodeStatusResponse>;
-  /** Names the keys and callers that the answering node has been busy with for the last ten seconds or so. */
+  /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
   getHotSpots(
     request: DeepPartial<GetHotSpotsRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetHotSpotsResponse>;
-  /** Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now. */
+  /** Takes a random sample of the responding node's keys and counts those whose replicas currently differ. */
   measureDivergence(
     request: DeepPartial<MeasureDivergenceRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -30,50 +30,52 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/kv.proto";
 
-/** Asks for one key. */
+/** A request to read one key. */
 export interface GetRequest {
-  /** Which key. Required. */
+  /** The key to read. Required. */
   key:
     | Key
     | undefined;
-  /** How to read. Default: as the bucket says. */
+  /** The read options. Default: the bucket's settings. */
   options: ReadOptions | undefined;
 }
 
 /** The state of one key. */
 export interface GetResponse {
-  /** Whether there is one version, several, or none. */
+  /** Whether the key has one version, several versions or none. */
   state: GetResponse_State;
   /**
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    */
   versions: Version[];
   /**
-   * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-   * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+   * this cluster.
    */
   context: Uint8Array;
-  /** How the answer came about. */
+  /** Details of how the read was served. */
   report:
     | ReadReport
     | undefined;
   /**
-   * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-   * Elsewhere: unset.
+   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+   * deleted in between. It is 0 if the key was never written.
    */
   revision?: number | undefined;
 }
 
-/** What was found. */
+/** The result of a read. */
 export const GetResponse_State = {
   /** STATE_UNSPECIFIED - Never sent. */
   STATE_UNSPECIFIED: 0,
-  /** STATE_FOUND - Exactly one version is answered: the only one, or the one that PICK_LATEST chose. */
+  /** STATE_FOUND - The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose. */
   STATE_FOUND: 1,
-  /** STATE_CONFLICT - Several versions raced. Merge them, and Put the result with `context`. */
+  /** STATE_CONFLICT - The key has siblings. Merge them, and write the result with `context`. */
   STATE_CONFLICT: 2,
-  /** STATE_ABSENT - Never written, deleted or expired. */
+  /** STATE_ABSENT - The key was never written, was deleted or has expired. */
   STATE_ABSENT: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -125,529 +127,592 @@ export function getResponse_StateToJSON(object: GetResponse_State): string {
   }
 }
 
-/** Asks to store one value. */
+/** A request to store one value. */
 export interface PutRequest {
-  /** Which key. Required. */
+  /** The key to write. Required. */
   key:
     | Key
     | undefined;
-  /** What to store. Required; an empty Value stores zero bytes. */
+  /** The value to store. Required. An empty `Value` stores zero bytes. */
   value:
     | Value
     | undefined;
-  /** What the new version supersedes. Unset: `blind` with the bucket's default. */
+  /** Which versions the write replaces. Default: a blind write in the bucket's default mode. */
   causality:
     | //
     /**
-     * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
     { $case: "context"; value: Uint8Array }
     | //
-    /** No context: what to do with what is stored. */
+    /** How a write without a context treats the stored versions. */
     { $case: "blind"; value: BlindWrite }
     | undefined;
-  /** What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT. */
+  /**
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
+   */
   condition?:
     | Condition
     | undefined;
-  /** When the new version expires. Unset: after Bucket.default_ttl, or never if the bucket has none. */
+  /** When the new version expires. Default: after `Bucket.default_ttl`, or never if the bucket has no default TTL. */
   expiry:
     | //
-    /** This long after the write, by the coordinating node's clock; more than zero, at most 100 years. */
+    /**
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
+     */
     { $case: "ttl"; value: Duration }
     | //
     /**
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      */
     { $case: "expireTime"; value: Timestamp }
     | //
     /**
-     * When the stored value expires that this write supersedes; of several, the latest; never, if one
-     * of them never does or nothing is superseded. Must be true when set.
+     * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+     * time applies. The new version never expires if one of those values never expires, or if the write replaces
+     * nothing. Must be true if set.
      */
     { $case: "keepExpiry"; value: boolean }
     | undefined;
-  /** How to write. Default: as the bucket says. */
+  /** The write options. Default: the bucket's settings. */
   options:
     | WriteOptions
     | undefined;
-  /** With a condition that is false: answer the value that is there, too. Default: false, only its revision and context. */
+  /**
+   * Whether to return the current value when the condition is false. Default: false, which returns only the current
+   * revision and context.
+   */
   returnCurrent?: boolean | undefined;
 }
 
-/** What must be true for a write to happen: the key is looked at and written in one moment. Only in linearizable buckets. */
+/**
+ * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
+ * Conditions are available only in linearizable buckets.
+ */
 export interface Condition {
-  /** Which test. Required. */
+  /** The test to perform. Required. */
   test:
     | //
-    /** The key was never written, or was deleted, or has expired. Must be true. */
+    /** Requires that the key was never written, was deleted or has expired. Must be true if set. */
     { $case: "absent"; value: boolean }
     | //
-    /** The key has a value. Must be true. */
+    /** Requires that the key has a value. Must be true if set. */
     { $case: "present"; value: boolean }
     | //
     /**
-     * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-     * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+     * garbage-collected, the revision of an absent key may not match even though the key was not written.
      */
     { $case: "revision"; value: number }
     | //
-    /** The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes. */
+    /**
+     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     */
     { $case: "data"; value: Uint8Array }
     | undefined;
 }
 
-/** The value is stored. */
+/** The result of a put. */
 export interface PutResponse {
-  /** In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere. */
+  /**
+   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+   * was written.
+   */
   applied?:
     | boolean
     | undefined;
   /**
-   * Covers this write and what it superseded. Give it to the next Put of this key, or as
-   * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+   * applied, the context covers the current state.
    */
   context: Uint8Array;
-  /** The name of the version that this write made. */
+  /** The dot of the version that this write created. */
   dot:
     | Dot
     | undefined;
-  /** What the key holds, if the write was not applied and PutRequest.return_current is set. */
+  /** The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true. */
   current?:
     | GetResponse
     | undefined;
-  /** How far the write had come. */
+  /** How far the write had been replicated when the server responded. */
   report:
     | WriteReport
     | undefined;
   /**
-   * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-   * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-   * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-   * and has been superseded meanwhile, or because only hints of it are kept so far.
+   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+   * after this write. Other replicas may have more.
+   *
+   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+   * since been replaced, or because the write is stored only as hints so far.
    */
   versionsHeld: number;
   /**
-   * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-   * token.
+   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+   * linearizable buckets. A lock uses it as its fencing token.
    */
   revision?: number | undefined;
 }
 
-/** Asks to delete one key. */
+/** A request to delete one key. */
 export interface DeleteRequest {
-  /** Which key. Required. */
+  /** The key to delete. Required. */
   key:
     | Key
     | undefined;
-  /** What the delete supersedes. Unset: `blind` with the bucket's default. */
+  /** Which versions to delete. Default: a blind write in the bucket's default mode. */
   causality:
     | //
     /**
-     * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
     { $case: "context"; value: Uint8Array }
     | //
     /**
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      */
     { $case: "blind"; value: BlindWrite }
     | undefined;
-  /** As PutRequest.condition. */
+  /** A condition that must be true for the key to be deleted. See `PutRequest.condition`. */
   condition?:
     | Condition
     | undefined;
-  /** How to write. Default: as the bucket says. */
+  /** The write options. Default: the bucket's settings. */
   options:
     | WriteOptions
     | undefined;
-  /** As PutRequest.return_current. */
+  /** Whether to return the current value when the condition is false. See `PutRequest.return_current`. */
   returnCurrent?:
     | boolean
     | undefined;
   /**
-   * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-   * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+   * buckets, a deletion with a context always preserves later writes. Default: false.
    */
   keepsLater?: boolean | undefined;
 }
 
-/** The key is deleted. */
+/** The result of a deletion. */
 export interface DeleteResponse {
-  /** As PutResponse.applied. */
+  /** Whether the deletion was applied. See `PutResponse.applied`. */
   applied?:
     | boolean
     | undefined;
   /**
-   * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-   * most 4 KiB. Not applied: covers what is there.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+   * creates the key again. If the deletion was not applied, the context covers the current state.
    */
   context: Uint8Array;
-  /** As PutResponse.current. */
+  /** The current state of the key. See `PutResponse.current`. */
   current?:
     | GetResponse
     | undefined;
-  /** How far the write had come. */
+  /** How far the deletion had been replicated when the server responded. */
   report:
     | WriteReport
     | undefined;
-  /** The name of the deletion that this write made. */
+  /** The dot of the deletion. */
   dot:
     | Dot
     | undefined;
   /**
-   * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-   * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * `PutResponse.versions_held`.
    */
   versionsHeld: number;
-  /** As PutResponse.revision. */
+  /** The revision of the key. See `PutResponse.revision`. */
   revision?: number | undefined;
 }
 
-/** Asks to change when one key expires. */
+/** A request to change the expiration time of one key. */
 export interface TouchRequest {
-  /** Which key. Required. */
+  /** The key to touch. Required. */
   key:
     | Key
     | undefined;
   /**
-   * When the key expires. Required. In linearizable buckets a touch never shortens a life, so that one that comes late does no harm: put the
-   * value again for that.
+   * When the key expires. Required. In linearizable buckets, a touch never shortens the key's lifetime, so a delayed
+   * touch is harmless. To shorten the lifetime there, put the value again.
    */
   expiry:
     | //
-    /** This long after the write, by the coordinating node's clock; more than zero, at most 100 years. */
+    /**
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
+     */
     { $case: "ttl"; value: Duration }
     | //
     /**
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      */
     { $case: "expireTime"; value: Timestamp }
     | //
-    /** Not at all. Must be true when set. */
+    /** Removes the expiration time. Must be true if set. */
     { $case: "never"; value: boolean }
     | undefined;
   /**
-   * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-   * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-   * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+   * (`CONFLICT`). Default: empty, which touches the stored version.
    */
   context: Uint8Array;
-  /** How to write. Default: as the bucket says. */
+  /** The write options. Default: the bucket's settings. */
   options: WriteOptions | undefined;
 }
 
-/** The expiry is changed, or the key was absent. */
+/** The result of a touch. */
 export interface TouchResponse {
-  /** False when the key was absent, deleted or expired: nothing was written. */
+  /**
+   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * written.
+   */
   applied: boolean;
-  /** Covers what is stored now. At most 4 KiB. */
+  /** A context that covers the current state of the key, at most 4 KiB. */
   context: Uint8Array;
-  /** How far the write had come. Unset when not applied. */
+  /** How far the write had been replicated when the server responded. It is unset if the touch was not applied. */
   report: WriteReport | undefined;
 }
 
-/** Asks to change one value. */
+/** A request to update one CRDT. */
 export interface UpdateRequest {
-  /** Which key. Required. */
+  /** The key to update. Required. */
   key:
     | Key
     | undefined;
-  /** What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together. */
+  /**
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
+   */
   changes: Change[];
   /**
-   * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-   * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+   * which covers everything that a quorum of replicas holds.
    */
   context: Uint8Array;
   /**
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    */
   ttl:
     | Duration
     | undefined;
   /**
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    */
   options: WriteOptions | undefined;
 }
 
-/** One change. Its type belongs to the field's name: `count` and `assign` under one name are two fields. */
+/**
+ * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
+ * change two separate fields.
+ */
 export interface Change {
-  /** The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value. */
+  /**
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
+   */
   path: string[];
-  /** What to do. Required. All but `remove` create the field if need be. */
+  /** The change to make. Required. Every change except `remove` creates the field if it doesn't exist. */
   change:
     | //
-    /** Add this to a counter; less than zero subtracts. */
+    /** Adds this amount to a counter. A negative amount subtracts. */
     { $case: "count"; value: string }
     | //
-    /** Add this to a counter that only counts up. */
+    /** Adds this amount to a grow-only counter. */
     { $case: "countUp"; value: string }
     | //
-    /** Raise a maximum to this, if it is smaller. */
+    /** Raises a maximum to this number if it is currently smaller. */
     { $case: "atLeast"; value: string }
     | //
-    /** Lower a minimum to this, if it is larger. */
+    /** Lowers a minimum to this number if it is currently larger. */
     { $case: "atMost"; value: string }
     | //
-    /** Enable a flag, or disable it. Enabling wins over a disabling that had not seen it. */
+    /** Enables or disables a flag. If both happen concurrently, the flag is enabled. */
     { $case: "flag"; value: boolean }
     | //
-    /** Assign a value to a register. The latest one stays. */
+    /** Assigns a value to a register. The latest assignment wins. */
     { $case: "assign"; value: Value }
     | //
-    /** Change a set. Adding a member wins over a removal that had not seen it. */
+    /** Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set. */
     { $case: "set"; value: SetChange }
     | //
-    /** Change a set to which a removed member never returns. */
+    /** Adds or removes members of a set in which a removed member can never be added again. */
     { $case: "onceSet"; value: SetChange }
     | //
-    /** Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it. */
+    /**
+     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+     * Must be true if set.
+     */
     { $case: "remove"; value: boolean }
     | //
-    /** Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets. */
+    /**
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
+     */
     { $case: "runningTotal"; value: RunningTotal }
     | undefined;
 }
 
 /**
- * Everything that one client has added to a counter so far. The counter remembers it for each client. So a call that is repeated, however late and
- * through whichever node, changes nothing.
+ * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
+ * has no effect, no matter when it arrives or through which node.
  *
- * A client has one call under way, and adds up what waits. When a call fails, the next one settles it: what its total leaves out does not count.
+ * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
+ * determines its outcome: an amount that the next total leaves out is not counted.
  */
 export interface RunningTotal {
   /**
-   * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-   * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    */
   writerId: Uint8Array;
-  /** Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry. */
+  /**
+   * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+   * and total, and set `WriteOptions.retry`.
+   */
   sequence: number;
-  /** What this client has added in all, this call included; less than zero if it has subtracted more. */
+  /**
+   * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+   * more than it has added.
+   */
   total: string;
 }
 
-/** Members to remove and to add, 1 to 1,024 bytes each. One that is in both lists is there afterwards, except in a `once_set`. */
+/**
+ * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
+ * ends up in the set, except in a `once_set`.
+ */
 export interface SetChange {
-  /** Members to add. */
+  /** The members to add. */
   add: Uint8Array[];
-  /** Members to remove. */
+  /** The members to remove. */
   remove: Uint8Array[];
 }
 
-/** The value is changed. */
+/** The result of an update. */
 export interface UpdateResponse {
-  /** The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB. */
+  /** The new value on the coordinating replica. It is unset if the value is larger than 64 KiB. */
   value:
     | MergedValue
     | undefined;
   /**
-   * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-   * this update back at any level. At most 4 KiB.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
    */
   context: Uint8Array;
-  /** How far the update had come. */
+  /** How far the update had been replicated when the server responded. */
   report:
     | WriteReport
     | undefined;
-  /** The name of the write that the update made. */
+  /** The dot of the update. */
   dot:
     | Dot
     | undefined;
-  /** For a RunningTotal without a `writer_id`: the one to use from now on. Else unset. */
+  /** The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`. */
   writerId?: Uint8Array | undefined;
 }
 
-/** Asks for many keys. */
+/** A request to read multiple keys. */
 export interface BatchGetRequest {
-  /** Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE. */
+  /**
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
+   */
   keys: Key[];
-  /** How to read, for every key. `min_context` belongs to one key and is not allowed here. */
+  /** The read options for all keys. `min_context` is not allowed, because a context belongs to a single key. */
   options: ReadOptions | undefined;
 }
 
-/** The result for one key. */
+/** The result for one key of a batch. */
 export interface BatchGetResponse {
-  /** Which key: its position in BatchGetRequest.keys, from 0. */
+  /** The zero-based position of the key in `BatchGetRequest.keys`. */
   index: number;
-  /** Why this item failed. Unset: OK. */
+  /** The error for this item. It is unset if the item succeeded. */
   status:
     | ItemStatus
     | undefined;
-  /** The answer. Unset if the item failed. */
+  /** The state of the key. It is unset if the item failed. */
   result: GetResponse | undefined;
 }
 
-/** One write of a batch. */
+/** One write in a batch. */
 export interface Mutation {
-  /** What to do. Required. */
+  /** The write to perform. Required. */
   op:
     | //
-    /** Store a value. */
+    /** Stores a value. */
     { $case: "put"; value: PutRequest }
     | //
-    /** Delete a key. */
+    /** Deletes a key. */
     { $case: "delete"; value: DeleteRequest }
     | //
-    /** Change a value that merges by itself. */
+    /** Updates a CRDT. */
     { $case: "update"; value: UpdateRequest }
     | undefined;
 }
 
-/** Asks for many writes. */
+/** A request to write multiple keys. */
 export interface BatchWriteRequest {
   /**
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    */
   mutations: Mutation[];
   /**
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    */
   options: WriteOptions | undefined;
 }
 
-/** The result of one write. */
+/** The result of one write in a batch. */
 export interface BatchWriteResponse {
-  /** Which mutation: its position in BatchWriteRequest.mutations, from 0. */
+  /** The zero-based position of the write in `BatchWriteRequest.mutations`. */
   index: number;
-  /** Why this item failed. Unset: OK. */
+  /** The error for this item. It is unset if the item succeeded. */
   status:
     | ItemStatus
     | undefined;
-  /** The answer, of the same kind as the mutation. Unset if the item failed. */
+  /** The result, which has the same kind as the mutation. It is unset if the item failed. */
   result:
     | //
-    /** The answer to a put. */
+    /** The result of a put. */
     { $case: "put"; value: PutResponse }
     | //
-    /** The answer to a delete. */
+    /** The result of a deletion. */
     { $case: "delete"; value: DeleteResponse }
     | //
-    /** The answer to an update. */
+    /** The result of an update. */
     { $case: "update"; value: UpdateResponse }
     | undefined;
 }
 
-/** Some operations of a pipeline. */
+/** A group of operations sent on a pipeline. */
 export interface PipelineRequest {
   /**
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    */
   operations: Operation[];
 }
 
-/** One operation of a pipeline. */
+/** One operation in a pipeline. */
 export interface Operation {
-  /** Chosen by the client: below 2^53, and unique among those in flight on this stream. */
+  /** An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream. */
   id: number;
-  /** What to do. Required. */
+  /** The operation to perform. Required. */
   op:
     | //
-    /** Read a key. */
+    /** Reads a key. */
     { $case: "get"; value: GetRequest }
     | //
-    /** Store a value. */
+    /** Stores a value. */
     { $case: "put"; value: PutRequest }
     | //
-    /** Delete a key. */
+    /** Deletes a key. */
     { $case: "delete"; value: DeleteRequest }
     | //
-    /** Change when a key expires. */
+    /** Changes the expiration time of a key. */
     { $case: "touch"; value: TouchRequest }
     | //
-    /** Change a value that merges by itself. */
+    /** Updates a CRDT. */
     { $case: "update"; value: UpdateRequest }
     | undefined;
   /**
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    */
   timeout: Duration | undefined;
 }
 
-/** Some results of a pipeline. */
+/** A group of results from a pipeline. */
 export interface PipelineResponse {
-  /** The results that are ready, in any order; one for each operation. */
+  /** The results that are ready, in any order. Each operation produces one result. */
   results: OperationResult[];
 }
 
-/** The result of one operation of a pipeline. */
+/** The result of one operation in a pipeline. */
 export interface OperationResult {
-  /** Which operation: its Operation.id. */
+  /** The `Operation.id` of the operation. */
   id: number;
-  /** Why the operation failed. Unset: OK. */
+  /** The error for this operation. It is unset if the operation succeeded. */
   status:
     | ItemStatus
     | undefined;
-  /** The answer, of the same kind as the operation. Unset if the operation failed. */
+  /** The result, which has the same kind as the operation. It is unset if the operation failed. */
   result:
     | //
-    /** The answer to a get. */
+    /** The result of a get. */
     { $case: "get"; value: GetResponse }
     | //
-    /** The answer to a put. */
+    /** The result of a put. */
     { $case: "put"; value: PutResponse }
     | //
-    /** The answer to a delete. */
+    /** The result of a deletion. */
     { $case: "delete"; value: DeleteResponse }
     | //
-    /** The answer to a touch. */
+    /** The result of a touch. */
     { $case: "touch"; value: TouchResponse }
     | //
-    /** The answer to an update. */
+    /** The result of an update. */
     { $case: "update"; value: UpdateResponse }
     | undefined;
 }
 
-/** Asks what became of one write. */
+/** A request for the outcome of one write. */
 export interface GetWriteOutcomeRequest {
-  /** The key that the write was for. Required. */
+  /** The key of the write. Required. */
   key:
     | Key
     | undefined;
-  /** The request id that the write carried: exactly 16 bytes. Required. */
+  /** The request ID of the write, exactly 16 bytes. Required. */
   requestId: Uint8Array;
-  /** How many replicas to ask. Only the strength matters. Default: as the bucket says. */
+  /** How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings. */
   options: ReadOptions | undefined;
 }
 
-/** What became of one write. */
+/** The outcome of one write. */
 export interface GetWriteOutcomeResponse {
   /** Whether the write was found. */
   outcome: GetWriteOutcomeResponse_Outcome;
-  /** The name of the version that the write made. Set with APPLIED. */
+  /** The dot of the version that the write created. It is set with `OUTCOME_APPLIED`. */
   dot:
     | Dot
     | undefined;
-  /** Covers what the replicas that were asked hold. At most 4 KiB. */
+  /** A context that covers the state of the queried replicas, at most 4 KiB. */
   context: Uint8Array;
 }
 
-/** What is known. */
+/** What the replicas know about a write. */
 export const GetWriteOutcomeResponse_Outcome = {
   /** OUTCOME_UNSPECIFIED - Never sent. */
   OUTCOME_UNSPECIFIED: 0,
-  /** OUTCOME_APPLIED - The write has happened. */
+  /** OUTCOME_APPLIED - The write was applied. */
   OUTCOME_APPLIED: 1,
   /**
-   * OUTCOME_NOT_SEEN - None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-   * superseded since by another write. After an answer at ALL and with no write since, it was not
-   * applied.
+   * OUTCOME_NOT_SEEN - None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+   * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
    */
   OUTCOME_NOT_SEEN: 2,
   UNRECOGNIZED: -1,
@@ -695,42 +760,50 @@ export function getWriteOutcomeResponse_OutcomeToJSON(object: GetWriteOutcomeRes
   }
 }
 
-/** Asks for the keys of a range. */
+/** A request to list the keys in a range. */
 export interface ScanRequest {
-  /** Which keys. Required. */
+  /** The keys to scan. Required. */
   range:
     | KeyRange
     | undefined;
-  /** What to answer of each key. Default: KEYS. */
+  /** What to return for each key. Default: `CONTENT_KEYS`. */
   content: ScanRequest_Content;
-  /** How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says. */
+  /**
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
+   */
   options:
     | ReadOptions
     | undefined;
   /**
-   * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-   * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+   * which starts at the beginning.
    */
   resumeToken: Uint8Array;
-  /** End after so many rows. Default: 0, no bound. */
+  /** The maximum number of rows to return. Default: 0, which means no limit. */
   limit: number;
-  /** Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false. */
+  /**
+   * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+   * ordered. Default: false.
+   */
   reverse: boolean;
 }
 
-/** What to answer of each key. */
+/** What a scan returns for each key. */
 export const ScanRequest_Content = {
-  /** CONTENT_UNSPECIFIED - KEYS. */
+  /** CONTENT_UNSPECIFIED - The same as `CONTENT_KEYS`. */
   CONTENT_UNSPECIFIED: 0,
-  /** CONTENT_KEYS - The key alone. */
+  /** CONTENT_KEYS - Returns only the key. */
   CONTENT_KEYS: 1,
-  /** CONTENT_VERSIONS - What Get answers. */
+  /** CONTENT_VERSIONS - Returns the key and its state, as `Get` does. */
   CONTENT_VERSIONS: 2,
-  /** CONTENT_COUNT - Nothing: there are no rows, only ScanResponse.progress. */
+  /** CONTENT_COUNT - Returns no rows, only the totals in `ScanResponse.progress`. */
   CONTENT_COUNT: 3,
   /**
-   * CONTENT_GROUPS - Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-   * walk over its keys. `range` names only the bucket.
+   * CONTENT_GROUPS - Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+   * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+   * bucket.
    */
   CONTENT_GROUPS: 4,
   UNRECOGNIZED: -1,
@@ -790,39 +863,43 @@ export function scanRequest_ContentToJSON(object: ScanRequest_Content): string {
 }
 
 /**
- * Some of the keys. The stream ends with a message that has `done`, or when there were ScanRequest.limit rows. One that breaks off before, with
- * or without an error, is good as far as it came: go on with the last token.
+ * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
+ * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
+ * token.
  */
 export interface ScanResponse {
-  /** At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is. */
+  /** The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress. */
   rows: ScanRow[];
-  /** Goes on behind the last row of this message. Always set, and valid as long as the cluster lives. */
+  /**
+   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+   * lifetime of the cluster.
+   */
   resumeToken: Uint8Array;
-  /** What the scan has done, with all parts of it before ScanRequest.resume_token. */
+  /** The progress of the whole scan, including the parts before `ScanRequest.resume_token`. */
   progress:
     | ScanProgress
     | undefined;
-  /** The range is finished. */
+  /** Whether the scan has reached the end of the range. */
   done: boolean;
 }
 
-/** One key that has a value. Deleted and expired keys are no rows. */
+/** One key that has a value. Scans skip deleted and expired keys. */
 export interface ScanRow {
   /** The key. */
   key:
     | Key
     | undefined;
-  /** With CONTENT_VERSIONS: what Get answers, without a report. Else unset. */
+  /** The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`. */
   result: GetResponse | undefined;
 }
 
-/** How far a scan is. */
+/** The progress of a scan. */
 export interface ScanProgress {
-  /** How much of the bucket is done, from 0 to 1. */
+  /** The fraction of the bucket that has been scanned, from 0 to 1. */
   fraction: number;
-  /** How many keys were found. With CONTENT_COUNT, too. */
+  /** The number of keys found. It is also set with `CONTENT_COUNT`. */
   rows: number;
-  /** The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored. */
+  /** The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values. */
   bytes: number;
 }
 
@@ -4835,18 +4912,18 @@ export const ScanProgress: MessageFns<ScanProgress> = {
 };
 
 /**
- * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+ * Reads and writes keys. Any node can serve any request, so a client needs only one address.
  *
- * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
- * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
- * detail arrives.
+ * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+ * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+ * client.
  */
 export type KeyValueServiceDefinition = typeof KeyValueServiceDefinition;
 export const KeyValueServiceDefinition = {
   name: "KeyValueService",
   fullName: "kindred.v1.KeyValueService",
   methods: {
-    /** Reads a key. OK also when the key is absent: absence has a context that the next write needs. */
+    /** Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write. */
     get: {
       name: "Get",
       requestType: GetRequest as typeof GetRequest,
@@ -4855,7 +4932,7 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Stores a value. With a context it supersedes exactly what that context covers. */
+    /** Stores a value. If the request has a context, the value replaces exactly the versions that the context covers. */
     put: {
       name: "Put",
       requestType: PutRequest as typeof PutRequest,
@@ -4864,7 +4941,10 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Deletes a key. OK also when the key is absent. A value that raced the delete survives it. */
+    /**
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
+     */
     delete: {
       name: "Delete",
       requestType: DeleteRequest as typeof DeleteRequest,
@@ -4873,7 +4953,7 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Changes when a key expires, and nothing else about it. */
+    /** Changes the expiration time of a key without changing its value. */
     touch: {
       name: "Touch",
       requestType: TouchRequest as typeof TouchRequest,
@@ -4883,8 +4963,8 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      */
     update: {
       name: "Update",
@@ -4895,8 +4975,8 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-     * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+     * order in which they complete. Use `index` to match results to keys.
      */
     batchGet: {
       name: "BatchGet",
@@ -4907,8 +4987,8 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Writes many keys. The items are independent (this is no transaction); the results are streamed
-     * as they come, in any order, one for each mutation, matched by index.
+     * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
      */
     batchWrite: {
       name: "BatchWrite",
@@ -4919,8 +4999,9 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Many operations over one stream, answered in any order and matched by id: the fast path. The
-     * server handles together what arrives together; a client may have thousands in flight.
+     * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+     * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+     * match results to operations.
      */
     pipeline: {
       name: "Pipeline",
@@ -4931,8 +5012,9 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-     * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+     * snapshot: each key that is written during the scan may or may not be included.
      */
     scan: {
       name: "Scan",
@@ -4942,7 +5024,7 @@ export const KeyValueServiceDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Tells whether the write with a request id has happened: for use after a lost reply. */
+    /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */
     getWriteOutcome: {
       name: "GetWriteOutcome",
       requestType: GetWriteOutcomeRequest as typeof GetWriteOutcomeRequest,
@@ -4955,52 +5037,57 @@ export const KeyValueServiceDefinition = {
 } as const;
 
 export interface KeyValueServiceImplementation<CallContextExt = {}> {
-  /** Reads a key. OK also when the key is absent: absence has a context that the next write needs. */
+  /** Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write. */
   get(request: GetRequest, context: CallContext & CallContextExt): Promise<DeepPartial<GetResponse>>;
-  /** Stores a value. With a context it supersedes exactly what that context covers. */
+  /** Stores a value. If the request has a context, the value replaces exactly the versions that the context covers. */
   put(request: PutRequest, context: CallContext & CallContextExt): Promise<DeepPartial<PutResponse>>;
-  /** Deletes a key. OK also when the key is absent. A value that raced the delete survives it. */
+  /**
+   * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+   * deletion.
+   */
   delete(request: DeleteRequest, context: CallContext & CallContextExt): Promise<DeepPartial<DeleteResponse>>;
-  /** Changes when a key expires, and nothing else about it. */
+  /** Changes the expiration time of a key without changing its value. */
   touch(request: TouchRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TouchResponse>>;
   /**
-   * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-   * changes that race leave no siblings.
+   * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+   * automatically instead of creating siblings.
    */
   update(request: UpdateRequest, context: CallContext & CallContextExt): Promise<DeepPartial<UpdateResponse>>;
   /**
-   * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-   * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+   * order in which they complete. Use `index` to match results to keys.
    */
   batchGet(
     request: BatchGetRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<BatchGetResponse>>;
   /**
-   * Writes many keys. The items are independent (this is no transaction); the results are streamed
-   * as they come, in any order, one for each mutation, matched by index.
+   * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+   * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
    */
   batchWrite(
     request: BatchWriteRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<BatchWriteResponse>>;
   /**
-   * Many operations over one stream, answered in any order and matched by id: the fast path. The
-   * server handles together what arrives together; a client may have thousands in flight.
+   * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+   * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+   * match results to operations.
    */
   pipeline(
     request: AsyncIterable<PipelineRequest>,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<PipelineResponse>>;
   /**
-   * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-   * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+   * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+   * snapshot: each key that is written during the scan may or may not be included.
    */
   scan(
     request: ScanRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<ScanResponse>>;
-  /** Tells whether the write with a request id has happened: for use after a lost reply. */
+  /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */
   getWriteOutcome(
     request: GetWriteOutcomeRequest,
     context: CallContext & CallContextExt,
@@ -5008,49 +5095,54 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
 }
 
 export interface KeyValueServiceClient<CallOptionsExt = {}> {
-  /** Reads a key. OK also when the key is absent: absence has a context that the next write needs. */
+  /** Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write. */
   get(request: DeepPartial<GetRequest>, options?: CallOptions & CallOptionsExt): Promise<GetResponse>;
-  /** Stores a value. With a context it supersedes exactly what that context covers. */
+  /** Stores a value. If the request has a context, the value replaces exactly the versions that the context covers. */
   put(request: DeepPartial<PutRequest>, options?: CallOptions & CallOptionsExt): Promise<PutResponse>;
-  /** Deletes a key. OK also when the key is absent. A value that raced the delete survives it. */
+  /**
+   * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+   * deletion.
+   */
   delete(request: DeepPartial<DeleteRequest>, options?: CallOptions & CallOptionsExt): Promise<DeleteResponse>;
-  /** Changes when a key expires, and nothing else about it. */
+  /** Changes the expiration time of a key without changing its value. */
   touch(request: DeepPartial<TouchRequest>, options?: CallOptions & CallOptionsExt): Promise<TouchResponse>;
   /**
-   * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-   * changes that race leave no siblings.
+   * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+   * automatically instead of creating siblings.
    */
   update(request: DeepPartial<UpdateRequest>, options?: CallOptions & CallOptionsExt): Promise<UpdateResponse>;
   /**
-   * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-   * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+   * order in which they complete. Use `index` to match results to keys.
    */
   batchGet(
     request: DeepPartial<BatchGetRequest>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<BatchGetResponse>;
   /**
-   * Writes many keys. The items are independent (this is no transaction); the results are streamed
-   * as they come, in any order, one for each mutation, matched by index.
+   * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+   * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
    */
   batchWrite(
     request: DeepPartial<BatchWriteRequest>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<BatchWriteResponse>;
   /**
-   * Many operations over one stream, answered in any order and matched by id: the fast path. The
-   * server handles together what arrives together; a client may have thousands in flight.
+   * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+   * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+   * match results to operations.
    */
   pipeline(
     request: AsyncIterable<DeepPartial<PipelineRequest>>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<PipelineResponse>;
   /**
-   * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-   * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+   * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+   * snapshot: each key that is written during the scan may or may not be included.
    */
   scan(request: DeepPartial<ScanRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ScanResponse>;
-  /** Tells whether the write with a request id has happened: for use after a lost reply. */
+  /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */
   getWriteOutcome(
     request: DeepPartial<GetWriteOutcomeRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -14,97 +14,104 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/operation.proto";
 
-/** Asks for a repair. */
+/** A request to start a repair. */
 export interface StartRepairRequest {
-  /** Only this bucket. Empty: all. */
+  /** The bucket to repair. Default: all buckets. */
   bucket: string;
-  /** Count differences, and change nothing. */
+  /** Whether to only count the differences without repairing them. */
   dryRun: boolean;
-  /** Send and receive at most so many bytes a second. 0: the node's setting. */
+  /** The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting. */
   bytesPerSecondMax: number;
 }
 
-/** A repair has begun. */
+/** The result of starting a repair. */
 export interface StartRepairResponse {
-  /** The operation. */
+  /** The new operation. */
   operation: LongRunning | undefined;
 }
 
-/** Asks to delete keys. */
+/** A request to delete a range of keys. */
 export interface StartDeleteRequest {
-  /** Which keys. Required. */
+  /** The keys to delete. Required. */
   range:
     | KeyRange
     | undefined;
-  /** Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false. */
+  /**
+   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+   * start or end. An empty group counts as no group. Default: false.
+   */
   wholeBucket: boolean;
-  /** Count the keys, and delete none. Default: false. */
+  /** Whether to only count the keys without deleting them. Default: false. */
   dryRun: boolean;
-  /** Delete at most so many keys a second. 0: the node's setting. */
+  /** The maximum number of keys to delete per second. Default: 0, which uses the node's setting. */
   keysPerSecondMax: number;
   /**
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    */
   writtenBefore: Timestamp | undefined;
 }
 
-/** The deletion has begun. */
+/** The result of starting a range deletion. */
 export interface StartDeleteResponse {
-  /** The operation. */
+  /** The new operation. */
   operation: LongRunning | undefined;
 }
 
-/** Work that goes on while nobody waits. */
+/** An operation that runs in the background. */
 export interface LongRunning {
-  /** Its name, unique on its node. */
+  /** The ID of the operation, which is unique on its node. */
   id: string;
-  /** What it is: "repair" or "delete". */
+  /** The kind of operation: `repair` or `delete`. */
   kind: string;
-  /** How far it is. */
+  /** The state of the operation. */
   state: LongRunning_State;
-  /** How much of it is done: 0 to 1. */
+  /** The fraction of the work that is done, from 0 to 1. */
   progress: number;
-  /** When it began. */
+  /** When the operation started. */
   startedAt:
     | Timestamp
     | undefined;
-  /** When it ended. Unset: it has not. */
+  /** When the operation ended. It is unset while the operation is running. */
   finishedAt:
     | Timestamp
     | undefined;
   /**
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    */
   counters: { [key: string]: number };
-  /** Why it gave up. Unset: it did not. */
+  /** Why the operation failed. It is unset unless the operation failed. */
   error:
     | ItemStatus
     | undefined;
-  /** The node that does it. */
+  /** The ID of the node that runs the operation. */
   nodeId: string;
-  /** What it is doing, in a sentence for people. */
+  /** A one-sentence, human-readable description of what the operation is doing. */
   detail: string;
-  /** It only counts, and changes nothing. */
+  /** Whether the operation only counts keys and changes nothing. */
   dryRun: boolean;
-  /** The only bucket that it looks at. Empty: all. */
+  /** The bucket that the operation is limited to. It is empty if the operation covers all buckets. */
   bucket: string;
 }
 
-/** How far it is. */
+/** The state of a long-running operation. */
 export const LongRunning_State = {
   /** STATE_UNSPECIFIED - Never sent. */
   STATE_UNSPECIFIED: 0,
-  /** STATE_RUNNING - At work. */
+  /** STATE_RUNNING - The operation is running. */
   STATE_RUNNING: 1,
-  /** STATE_DONE - Finished. */
+  /** STATE_DONE - The operation finished. */
   STATE_DONE: 2,
-  /** STATE_FAILED - Gave up: see error. */
+  /** STATE_FAILED - The operation failed. See `LongRunning.error`. */
   STATE_FAILED: 3,
-  /** STATE_CANCELLED - Stopped by CancelOperation. */
+  /** STATE_CANCELLED - The operation was stopped by `CancelOperation`. */
   STATE_CANCELLED: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -167,51 +174,54 @@ export interface LongRunning_CountersEntry {
   value: number;
 }
 
-/** Asks for one operation. */
+/** A request for one operation. */
 export interface GetOperationRequest {
-  /** Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. */
+  /** The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
   id: string;
 }
 
-/** One operation. */
+/** The requested operation. */
 export interface GetOperationResponse {
-  /** The operation. */
+  /** The current state of the operation. */
   operation: LongRunning | undefined;
 }
 
-/** Asks for the operations. */
+/** A request for the node's operations. */
 export interface ListOperationsRequest {
-  /** Leave out those that have ended. */
+  /** Whether to leave out operations that have ended. */
   runningOnly: boolean;
 }
 
-/** The operations. */
+/** The node's operations. */
 export interface ListOperationsResponse {
-  /** Newest first. */
+  /** The operations, newest first. */
   operations: LongRunning[];
 }
 
-/** Asks to stop an operation. */
+/** A request to cancel an operation. */
 export interface CancelOperationRequest {
-  /** Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is. */
+  /**
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+   * has already ended has no effect.
+   */
   id: string;
 }
 
-/** The operation stops. */
+/** The result of canceling an operation. */
 export interface CancelOperationResponse {
-  /** The operation. */
+  /** The current state of the operation. */
   operation: LongRunning | undefined;
 }
 
-/** Asks to watch an operation. */
+/** A request to watch an operation. */
 export interface WatchOperationRequest {
-  /** Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. */
+  /** The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
   id: string;
 }
 
-/** An operation at a moment. */
+/** One update from a watched operation. */
 export interface WatchOperationResponse {
-  /** The operation. */
+  /** The current state of the operation. */
   operation: LongRunning | undefined;
 }
 
@@ -1563,8 +1573,8 @@ export const WatchOperationResponse: MessageFns<WatchOperationResponse> = {
 };
 
 /**
- * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
- * last 100 of them.
+ * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+ * until it stops.
  */
 export type OperationServiceDefinition = typeof OperationServiceDefinition;
 export const OperationServiceDefinition = {
@@ -1572,8 +1582,9 @@ export const OperationServiceDefinition = {
   fullName: "kindred.v1.OperationService",
   methods: {
     /**
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startRepair: {
       name: "StartRepair",
@@ -1584,8 +1595,9 @@ export const OperationServiceDefinition = {
       options: {},
     },
     /**
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startDelete: {
       name: "StartDelete",
@@ -1595,7 +1607,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows one operation. */
+    /** Returns one operation. */
     getOperation: {
       name: "GetOperation",
       requestType: GetOperationRequest as typeof GetOperationRequest,
@@ -1604,7 +1616,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows the operations that the node remembers, newest first. */
+    /** Returns the operations that the node remembers, newest first. */
     listOperations: {
       name: "ListOperations",
       requestType: ListOperationsRequest as typeof ListOperationsRequest,
@@ -1613,7 +1625,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Stops an operation. What it has done stays done. */
+    /** Cancels an operation. Work that the operation has already done is not undone. */
     cancelOperation: {
       name: "CancelOperation",
       requestType: CancelOperationRequest as typeof CancelOperationRequest,
@@ -1622,7 +1634,10 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows an operation now, whenever it has come further, and when it ends; then the stream ends. */
+    /**
+     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+     * the operation.
+     */
     watchOperation: {
       name: "WatchOperation",
       requestType: WatchOperationRequest as typeof WatchOperationRequest,
@@ -1636,37 +1651,42 @@ export const OperationServiceDefinition = {
 
 export interface OperationServiceImplementation<CallContextExt = {}> {
   /**
-   * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-   * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+   * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+   * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+   * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startRepair(
     request: StartRepairRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<StartRepairResponse>>;
   /**
-   * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-   * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+   * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+   * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: StartDeleteRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<StartDeleteResponse>>;
-  /** Shows one operation. */
+  /** Returns one operation. */
   getOperation(
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetOperationResponse>>;
-  /** Shows the operations that the node remembers, newest first. */
+  /** Returns the operations that the node remembers, newest first. */
   listOperations(
     request: ListOperationsRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ListOperationsResponse>>;
-  /** Stops an operation. What it has done stays done. */
+  /** Cancels an operation. Work that the operation has already done is not undone. */
   cancelOperation(
     request: CancelOperationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CancelOperationResponse>>;
-  /** Shows an operation now, whenever it has come further, and when it ends; then the stream ends. */
+  /**
+   * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+   * the operation.
+   */
   watchOperation(
     request: WatchOperationRequest,
     context: CallContext & CallContextExt,
@@ -1675,37 +1695,42 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
 
 export interface OperationServiceClient<CallOptionsExt = {}> {
   /**
-   * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-   * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+   * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+   * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+   * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startRepair(
     request: DeepPartial<StartRepairRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<StartRepairResponse>;
   /**
-   * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-   * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+   * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+   * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: DeepPartial<StartDeleteRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<StartDeleteResponse>;
-  /** Shows one operation. */
+  /** Returns one operation. */
   getOperation(
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetOperationResponse>;
-  /** Shows the operations that the node remembers, newest first. */
+  /** Returns the operations that the node remembers, newest first. */
   listOperations(
     request: DeepPartial<ListOperationsRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ListOperationsResponse>;
-  /** Stops an operation. What it has done stays done. */
+  /** Cancels an operation. Work that the operation has already done is not undone. */
   cancelOperation(
     request: DeepPartial<CancelOperationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<CancelOperationResponse>;
-  /** Shows an operation now, whenever it has come further, and when it ends; then the stream ends. */
+  /**
+   * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+   * the operation.
+   */
   watchOperation(
     request: DeepPartial<WatchOperationRequest>,
     options?: CallOptions & CallOptionsExt,

@@ -16,17 +16,17 @@ export const protobufPackage = "kindred.v1";
 export const protobufFileName = "kindred/v1/topology.proto";
 
 /**
- * Whether a node answers, as another node sees it. It decides which nodes are asked and where hints
- * are needed; it never decides who owns a key.
+ * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
+ * are stored. It never changes which nodes are the replicas of a key.
  */
 export const NodeState = {
   /** NODE_STATE_UNSPECIFIED - Never sent. */
   NODE_STATE_UNSPECIFIED: 0,
-  /** NODE_STATE_UP - It answers. */
+  /** NODE_STATE_UP - The node is responding. */
   NODE_STATE_UP: 2,
-  /** NODE_STATE_SUSPECT - It has been silent for longer than usual: asked last, still written to. */
+  /** NODE_STATE_SUSPECT - The node has been silent for longer than usual. It is queried last, but still receives writes. */
   NODE_STATE_SUSPECT: 3,
-  /** NODE_STATE_FAILED - It has been silent for so long that it counts as down: hints stand in for it. */
+  /** NODE_STATE_FAILED - The node has been silent for so long that it is considered down. Its writes are stored as hints. */
   NODE_STATE_FAILED: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -78,159 +78,172 @@ export function nodeStateToJSON(object: NodeState): string {
   }
 }
 
-/** One node of the cluster. */
+/** One node in the cluster. */
 export interface Node {
-  /** Its name in the configuration, unique in the cluster. */
+  /** The ID of the node from its configuration, which is unique in the cluster. */
   id: string;
-  /** Where clients reach it (gRPC): "host:port". */
+  /** The gRPC address for clients, as `host:port`. */
   address: string;
-  /** The data centre it stands in. Empty if the configuration names none. */
+  /** The data center of the node. It is empty if none is configured. */
   datacenter: string;
   /**
-   * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-   * in distinct zones while there are enough of them.
+   * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+   * different zones if there are enough zones.
    */
   zone: string;
-  /** Whether it answers the answering node. */
+  /** The state of the node as the responding node sees it. */
   state: NodeState;
   /**
-   * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-   * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-   * that it does not listen to itself. At most 1,000.
+   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
    */
   phi: number;
   /**
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    */
   tokens: string[];
-  /** The share of all keys of which it holds a replica: 0 to 1. All nodes together: N. */
+  /** The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N. */
   ownedFraction: number;
-  /** How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet. */
+  /**
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
+   */
   clockSkew:
     | Duration
     | undefined;
-  /** The release it runs, for example "0.1.0". Empty: not known yet. */
+  /** The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet. */
   version: string;
   /**
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    */
   upSince:
     | Timestamp
     | undefined;
-  /** How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1. */
+  /** The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1. */
   weight: number;
-  /** Where other nodes reach it (gRPC): "host:port". Clients have no business there. */
+  /** The gRPC address for other nodes, as `host:port`. Clients must not use it. */
   peerAddress: string;
-  /** How long ago the answering node last heard from it directly. Unset: never, or it is the answering node. */
+  /**
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
+   */
   lastHeartbeatAgo:
     | Duration
     | undefined;
-  /** Why it is in its state, in a sentence for people. Empty for the answering node. */
+  /** A one-sentence, human-readable explanation of `state`. It is empty for the responding node. */
   stateReason: string;
-  /** Grows whenever the node refutes that it is suspected; what is said of an older one does not count. */
+  /** A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored. */
   incarnation: number;
 }
 
-/** The cluster. */
+/** The nodes of a cluster. */
 export interface Topology {
-  /** The cluster's name in the configuration. */
+  /** The name of the cluster from its configuration. */
   clusterId: string;
-  /** The version of the layout: which node owns what. Grows with every change. */
+  /** The map version, which increases with every change to the cluster map. */
   epoch: number;
   /**
-   * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-   * bucket, a zero byte, the key.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+   * one byte, and the group.
    */
   hash: string;
-  /** All nodes, sorted by id. */
+  /** All nodes, sorted by ID. */
   nodes: Node[];
 }
 
-/** Asks for the cluster. */
+/** A request for the topology. */
 export interface GetTopologyRequest {
-  /** Fill Node.tokens: some 160 for each node of weight 1. Default: false. */
+  /** Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false. */
   includeTokens: boolean;
 }
 
-/** The cluster. */
+/** The requested topology. */
 export interface GetTopologyResponse {
-  /** The cluster. */
+  /** The current topology. */
   topology: Topology | undefined;
 }
 
-/** Asks to be told of the cluster, now and whenever it changes. */
+/** A request to watch the topology. */
 export interface WatchTopologyRequest {
-  /** Fill Node.tokens. Default: false. */
+  /** Whether to fill `Node.tokens`. Default: false. */
   includeTokens: boolean;
 }
 
-/** The cluster at a moment. */
+/** One update to the topology. */
 export interface WatchTopologyResponse {
-  /** The cluster. */
+  /** The current topology. */
   topology: Topology | undefined;
 }
 
-/** Asks where one key lives. */
+/** A request for the location of one key. */
 export interface LocateRequest {
-  /** Which key. Required. */
+  /** The key to locate. Required. */
   key: Key | undefined;
 }
 
-/** Where one key lives. */
+/** The location of one key. */
 export interface LocateResponse {
-  /** The place of the key on the ring: 16 lower-case hexadecimal digits. */
+  /** The position of the key on the hash ring, as 16 lowercase hexadecimal digits. */
   token: string;
   /**
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    */
   replicas: ReplicaPlace[];
-  /** The version of the layout that says so. */
+  /** The map version that this location is based on. */
   topologyEpoch: number;
 }
 
 /** One node in the preference list of a key. */
 export interface ReplicaPlace {
-  /** The id of the node. */
+  /** The ID of the node. */
   nodeId: string;
-  /** Whether it is one of the N replicas of the key; false: it would stand in. */
+  /** Whether the node is one of the key's N replicas. It is false for a fallback node. */
   home: boolean;
-  /** Whether it answers the answering node. */
+  /** The state of the node as the responding node sees it. */
   state: NodeState;
 }
 
-/** Asks where the keys of one bucket live. */
+/** A request for the placement table of one bucket. */
 export interface GetPlacementRequest {
-  /** Which bucket. Empty: "default". Buckets of the same replication have the same table. */
+  /**
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+   * `default`.
+   */
   bucket: string;
 }
 
-/** Where the keys of one bucket live. */
+/** The placement table of one bucket. */
 export interface GetPlacementResponse {
-  /** The version of the layout that says so. */
+  /** The map version that this table is based on. */
   topologyEpoch: number;
-  /** How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys. */
+  /** The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node. */
   hash: string;
-  /** How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions. */
+  /**
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+   * partitions is 2 to this power.
+   */
   partitionBits: number;
-  /** N: how many homes each partition has. At least 1. */
+  /** The replication factor (N), at least 1. */
   replication: number;
-  /** All nodes, sorted by id. */
+  /** All nodes, sorted by ID. */
   nodes: PlacementNode[];
   /**
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    */
   homes: number[];
 }
 
-/** One node that may be a home. */
+/** One node in a placement table. */
 export interface PlacementNode {
-  /** Its name in the configuration. */
+  /** The ID of the node from its configuration. */
   id: string;
-  /** Where clients reach it (gRPC): "host:port". */
+  /** The gRPC address for clients, as `host:port`. */
   address: string;
 }
 
@@ -1597,13 +1610,13 @@ export const PlacementNode: MessageFns<PlacementNode> = {
   },
 };
 
-/** Shows the nodes of the cluster and where keys live, as the answering node sees it. */
+/** Reports the nodes of the cluster and the placement of keys, as the responding node sees them. */
 export type TopologyServiceDefinition = typeof TopologyServiceDefinition;
 export const TopologyServiceDefinition = {
   name: "TopologyService",
   fullName: "kindred.v1.TopologyService",
   methods: {
-    /** Shows all nodes. */
+    /** Returns all nodes. */
     getTopology: {
       name: "GetTopology",
       requestType: GetTopologyRequest as typeof GetTopologyRequest,
@@ -1613,8 +1626,8 @@ export const TopologyServiceDefinition = {
       options: {},
     },
     /**
-     * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-     * the client, or with UNAVAILABLE when the node shuts down.
+     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
      */
     watchTopology: {
       name: "WatchTopology",
@@ -1624,7 +1637,7 @@ export const TopologyServiceDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Tells which nodes keep a key. The key need not exist. */
+    /** Returns the nodes that store a key. The key doesn't have to exist. */
     locate: {
       name: "Locate",
       requestType: LocateRequest as typeof LocateRequest,
@@ -1634,8 +1647,8 @@ export const TopologyServiceDefinition = {
       options: {},
     },
     /**
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      */
     getPlacement: {
       name: "GetPlacement",
@@ -1649,24 +1662,24 @@ export const TopologyServiceDefinition = {
 } as const;
 
 export interface TopologyServiceImplementation<CallContextExt = {}> {
-  /** Shows all nodes. */
+  /** Returns all nodes. */
   getTopology(
     request: GetTopologyRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetTopologyResponse>>;
   /**
-   * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-   * the client, or with UNAVAILABLE when the node shuts down.
+   * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+   * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
    */
   watchTopology(
     request: WatchTopologyRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<WatchTopologyResponse>>;
-  /** Tells which nodes keep a key. The key need not exist. */
+  /** Returns the nodes that store a key. The key doesn't have to exist. */
   locate(request: LocateRequest, context: CallContext & CallContextExt): Promise<DeepPartial<LocateResponse>>;
   /**
-   * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-   * once, and again when the topology_epoch of a report differs.
+   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+   * table once, and again whenever a read or write report has a different `topology_epoch`.
    */
   getPlacement(
     request: GetPlacementRequest,
@@ -1675,24 +1688,24 @@ export interface TopologyServiceImplementation<CallContextExt = {}> {
 }
 
 export interface TopologyServiceClient<CallOptionsExt = {}> {
-  /** Shows all nodes. */
+  /** Returns all nodes. */
   getTopology(
     request: DeepPartial<GetTopologyRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetTopologyResponse>;
   /**
-   * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-   * the client, or with UNAVAILABLE when the node shuts down.
+   * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+   * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
    */
   watchTopology(
     request: DeepPartial<WatchTopologyRequest>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<WatchTopologyResponse>;
-  /** Tells which nodes keep a key. The key need not exist. */
+  /** Returns the nodes that store a key. The key doesn't have to exist. */
   locate(request: DeepPartial<LocateRequest>, options?: CallOptions & CallOptionsExt): Promise<LocateResponse>;
   /**
-   * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-   * once, and again when the topology_epoch of a report differs.
+   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+   * table once, and again whenever a read or write report has a different `topology_epoch`.
    */
   getPlacement(
     request: DeepPartial<GetPlacementRequest>,

@@ -14,19 +14,21 @@ export const protobufPackage = "kindred.v1";
 export const protobufFileName = "kindred/v1/types.proto";
 
 /**
- * How many of the N replicas of a key (N = Bucket.replication) must answer before the client is
- * answered. More answers are always asked for writes: every write goes to all N.
+ * How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
+ * A write is always sent to all N replicas, whatever its level.
  *
- * A read and a write overlap in at least one replica when their numbers add up to more than N, for
- * example QUORUM and QUORUM. A level that needs more than N replicas: INVALID_ARGUMENT +
- * INVALID_REQUEST.
+ * A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
+ * both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+ *
+ * Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
+ * and `EACH_QUORUM` are the same as `QUORUM`.
  */
 export const ConsistencyLevel = {
-  /** CONSISTENCY_LEVEL_UNSPECIFIED - The default of the bucket: Bucket.default_read or Bucket.default_write. */
+  /** CONSISTENCY_LEVEL_UNSPECIFIED - Uses `Bucket.default_read` or `Bucket.default_write`. */
   CONSISTENCY_LEVEL_UNSPECIFIED: 0,
   /**
-   * CONSISTENCY_LEVEL_ANY - Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-   * With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+   * CONSISTENCY_LEVEL_ANY - One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    */
   CONSISTENCY_LEVEL_ANY: 1,
   /** CONSISTENCY_LEVEL_ONE - One replica. */
@@ -36,22 +38,22 @@ export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_THREE - Three replicas. */
   CONSISTENCY_LEVEL_THREE: 4,
   /**
-   * CONSISTENCY_LEVEL_QUORUM - A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-   * were behind before they answer, so that a later read never goes back.
+   * CONSISTENCY_LEVEL_QUORUM - A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+   * later read never returns an older state.
    */
   CONSISTENCY_LEVEL_QUORUM: 5,
   /** CONSISTENCY_LEVEL_ALL - All N replicas. */
   CONSISTENCY_LEVEL_ALL: 6,
-  /** CONSISTENCY_LEVEL_LOCAL_ONE - One replica in the data centre of the coordinator. */
+  /** CONSISTENCY_LEVEL_LOCAL_ONE - One replica in the coordinator's data center. */
   CONSISTENCY_LEVEL_LOCAL_ONE: 7,
-  /** CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the replicas in the data centre of the coordinator. */
+  /** CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the replicas in the coordinator's data center. */
   CONSISTENCY_LEVEL_LOCAL_QUORUM: 8,
-  /** CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every data centre. */
+  /** CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every data center. */
   CONSISTENCY_LEVEL_EACH_QUORUM: 9,
   /**
-   * CONSISTENCY_LEVEL_LINEARIZABLE - The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-   * CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-   * INVALID_REQUEST.
+   * CONSISTENCY_LEVEL_LINEARIZABLE - The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    */
   CONSISTENCY_LEVEL_LINEARIZABLE: 10,
   UNRECOGNIZED: -1,
@@ -146,18 +148,18 @@ export function consistencyLevelToJSON(object: ConsistencyLevel): string {
   }
 }
 
-/** What a replica must have done with a write before its acknowledgement counts. */
+/** How durably a replica must store a write before its acknowledgment counts. */
 export const Durability = {
-  /** DURABILITY_UNSPECIFIED - The default of the bucket: Bucket.default_durability. */
+  /** DURABILITY_UNSPECIFIED - Uses `Bucket.default_durability`. */
   DURABILITY_UNSPECIFIED: 0,
   /**
-   * DURABILITY_BUFFERED - The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-   * system: it survives the death of the process, not that of the machine.
+   * DURABILITY_BUFFERED - The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+   * crash of the process, but not a crash of the machine.
    */
   DURABILITY_BUFFERED: 1,
-  /** DURABILITY_SYNC_ONE - At least one of the acknowledging replicas has forced the write to its disk (fsync). */
+  /** DURABILITY_SYNC_ONE - At least one of the acknowledging replicas has flushed the write to disk with fsync. */
   DURABILITY_SYNC_ONE: 2,
-  /** DURABILITY_SYNC_QUORUM - Every acknowledgement that counts toward the level comes after an fsync. */
+  /** DURABILITY_SYNC_QUORUM - Every replica that counts toward the consistency level has flushed the write to disk with fsync. */
   DURABILITY_SYNC_QUORUM: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -209,18 +211,18 @@ export function durabilityToJSON(object: Durability): string {
   }
 }
 
-/** What a read does when the key holds several concurrent versions. */
+/** What a read returns when the key has siblings. */
 export const ConflictMode = {
-  /** CONFLICT_MODE_UNSPECIFIED - RETURN_ALL. */
+  /** CONFLICT_MODE_UNSPECIFIED - The same as `CONFLICT_MODE_RETURN_ALL`. */
   CONFLICT_MODE_UNSPECIFIED: 0,
-  /** CONFLICT_MODE_RETURN_ALL - Answer every sibling. */
+  /** CONFLICT_MODE_RETURN_ALL - Returns all siblings. */
   CONFLICT_MODE_RETURN_ALL: 1,
   /**
-   * CONFLICT_MODE_PICK_LATEST - Answer one of them: the one written last by written_at, ties decided alike on every node. The
-   * context still covers all siblings, so a Put with it supersedes also those that were not shown.
+   * CONFLICT_MODE_PICK_LATEST - Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+   * covers all siblings, so a write with that context also replaces the siblings that were not returned.
    */
   CONFLICT_MODE_PICK_LATEST: 2,
-  /** CONFLICT_MODE_FAIL - Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context. */
+  /** CONFLICT_MODE_FAIL - Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`. */
   CONFLICT_MODE_FAIL: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -272,21 +274,20 @@ export function conflictModeToJSON(object: ConflictMode): string {
   }
 }
 
-/** What a write without a context does to what the key already holds. */
+/** How a write without a context treats the versions that the key already has. */
 export const BlindWrite = {
-  /** BLIND_WRITE_UNSPECIFIED - The default of the bucket: Bucket.default_blind_write. */
+  /** BLIND_WRITE_UNSPECIFIED - Uses `Bucket.default_blind_write`. */
   BLIND_WRITE_UNSPECIFIED: 0,
   /**
-   * BLIND_WRITE_OVERWRITE - Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-   * after the other leave one value; writes that truly raced leave both.
+   * BLIND_WRITE_OVERWRITE - Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+   * puts leave one value, and two concurrent puts leave both.
    */
   BLIND_WRITE_OVERWRITE: 1,
-  /** BLIND_WRITE_ADD_SIBLING - Keep everything, add one version. */
+  /** BLIND_WRITE_ADD_SIBLING - Keeps all existing versions and adds the new one as a sibling. */
   BLIND_WRITE_ADD_SIBLING: 2,
   /**
-   * BLIND_WRITE_REJECT - Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-   * with the context in ErrorDetail.context. Writes that race may still both pass and become
-   * siblings.
+   * BLIND_WRITE_REJECT - Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+   * context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
    */
   BLIND_WRITE_REJECT: 3,
   UNRECOGNIZED: -1,
@@ -339,16 +340,16 @@ export function blindWriteToJSON(object: BlindWrite): string {
   }
 }
 
-/** Whether a write counts nodes that stand in for replicas that are away. */
+/** Whether fallback nodes count toward the consistency level of a write. */
 export const Handoff = {
-  /** HANDOFF_UNSPECIFIED - The default of the bucket. */
+  /** HANDOFF_UNSPECIFIED - Uses `Bucket.default_handoff`. */
   HANDOFF_UNSPECIFIED: 0,
-  /** HANDOFF_STRICT - Only replicas count: what a reader at QUORUM relies on. */
+  /** HANDOFF_STRICT - Only replicas count. Reads at `QUORUM` rely on this to see the write. */
   HANDOFF_STRICT: 1,
   /**
-   * HANDOFF_SLOPPY - A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-   * it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-   * them until the hints are handed over.
+   * HANDOFF_SLOPPY - A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+   * are replayed.
    */
   HANDOFF_SLOPPY: 2,
   UNRECOGNIZED: -1,
@@ -396,100 +397,122 @@ export function handoffToJSON(object: Handoff): string {
 }
 
 /**
- * Why a call failed. The gRPC code says what class of failure it is, the reason says which one.
- * Where another attempt of the same write may have been applied (the client's gRPC library sent it
- * again by itself), what is said to be NOT_APPLIED here is UNKNOWN, and the code ABORTED.
+ * The specific cause of a failure. The gRPC status code gives only the class of the failure.
+ *
+ * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
+ * would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
  */
 export const ErrorReason = {
-  /** ERROR_REASON_UNSPECIFIED - Unknown, or of a later version of the server: go by the gRPC code. */
+  /** ERROR_REASON_UNSPECIFIED - The reason is unknown or was added in a later server release. Use the gRPC status code instead. */
   ERROR_REASON_UNSPECIFIED: 0,
   /**
-   * ERROR_REASON_NOT_ENOUGH_REPLICAS - UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-   * written. See ErrorDetail.required and ErrorDetail.alive.
+   * ERROR_REASON_NOT_ENOUGH_REPLICAS - Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+   * written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
    */
   ERROR_REASON_NOT_ENOUGH_REPLICAS: 1,
   /**
-   * ERROR_REASON_QUORUM_TIMEOUT - DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-   * happened. See ErrorDetail.required and ErrorDetail.answered.
+   * ERROR_REASON_QUORUM_TIMEOUT - Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+   * `ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
    */
   ERROR_REASON_QUORUM_TIMEOUT: 2,
   /**
-   * ERROR_REASON_REPLICA_FAILURE - ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-   * happened. See ErrorDetail.failures.
+   * ERROR_REASON_REPLICA_FAILURE - So many replicas failed that the consistency level can't be met. A write may have been applied. See
+   * `ErrorDetail.failures`. Code: `ABORTED`.
    */
   ERROR_REASON_REPLICA_FAILURE: 3,
-  /** ERROR_REASON_CONTEXT_NOT_REACHED - UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first. */
+  /**
+   * ERROR_REASON_CONTEXT_NOT_REACHED - None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+   */
   ERROR_REASON_CONTEXT_NOT_REACHED: 4,
-  /** ERROR_REASON_CONTEXT_INVALID - INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster. */
+  /** ERROR_REASON_CONTEXT_INVALID - A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_CONTEXT_INVALID: 5,
   /**
-   * ERROR_REASON_CONFLICT - FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-   * (CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-   * ErrorDetail.context.
+   * ERROR_REASON_CONFLICT - The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_CONFLICT: 6,
   /**
-   * ERROR_REASON_TOO_MANY_SIBLINGS - FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-   * already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+   * ERROR_REASON_TOO_MANY_SIBLINGS - The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+   * `FAILED_PRECONDITION`.
    */
   ERROR_REASON_TOO_MANY_SIBLINGS: 7,
   /**
-   * ERROR_REASON_TYPE_MISMATCH - FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-   * See ErrorDetail.context.
+   * ERROR_REASON_TYPE_MISMATCH - A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    */
   ERROR_REASON_TYPE_MISMATCH: 8,
-  /** ERROR_REASON_REQUEST_ID_REUSED - INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body. */
+  /** ERROR_REASON_REQUEST_ID_REUSED - `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_REQUEST_ID_REUSED: 9,
   /**
-   * ERROR_REASON_TOO_LARGE - INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-   * RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+   * ERROR_REASON_TOO_LARGE - The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
    * more members and fields than the configuration allows.
    */
   ERROR_REASON_TOO_LARGE: 10,
-  /** ERROR_REASON_NODE_OVERLOADED - RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after. */
+  /** ERROR_REASON_NODE_OVERLOADED - The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`. */
   ERROR_REASON_NODE_OVERLOADED: 13,
   /**
-   * ERROR_REASON_DISK_FULL - RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-   * writes.
+   * ERROR_REASON_DISK_FULL - The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+   * otherwise.
    */
   ERROR_REASON_DISK_FULL: 14,
-  /** ERROR_REASON_CONTENTION - ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened. */
+  /**
+   * ERROR_REASON_CONTENTION - The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+   * `ABORTED`.
+   */
   ERROR_REASON_CONTENTION: 15,
-  /** ERROR_REASON_KEY_EXISTS - FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context. */
+  /**
+   * ERROR_REASON_KEY_EXISTS - The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
+   */
   ERROR_REASON_KEY_EXISTS: 20,
-  /** ERROR_REASON_INVALID_REQUEST - INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it. */
+  /** ERROR_REASON_INVALID_REQUEST - The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_INVALID_REQUEST: 21,
-  /** ERROR_REASON_BUCKET_UNKNOWN - NOT_FOUND. The cluster's configuration has no bucket of this name. */
+  /** ERROR_REASON_BUCKET_UNKNOWN - The bucket doesn't exist. Code: `NOT_FOUND`. */
   ERROR_REASON_BUCKET_UNKNOWN: 22,
-  /** ERROR_REASON_NODE_DRAINING - UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node. */
+  /** ERROR_REASON_NODE_DRAINING - The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`. */
   ERROR_REASON_NODE_DRAINING: 23,
   /**
-   * ERROR_REASON_STORAGE_FAILED - UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-   * damaged.
+   * ERROR_REASON_STORAGE_FAILED - A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+   * otherwise.
    */
   ERROR_REASON_STORAGE_FAILED: 24,
   /**
-   * ERROR_REASON_RETRY_UNSAFE - ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-   * write again by itself, and it has no request_id. This attempt was not carried out; the one before
-   * it may have been.
+   * ERROR_REASON_RETRY_UNSAFE - The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+   * no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
    */
   ERROR_REASON_RETRY_UNSAFE: 25,
-  /** ERROR_REASON_OPERATION_UNKNOWN - NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since. */
+  /**
+   * ERROR_REASON_OPERATION_UNKNOWN - The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+   * node restarted. Code: `NOT_FOUND`.
+   */
   ERROR_REASON_OPERATION_UNKNOWN: 26,
-  /** ERROR_REASON_OPERATION_RUNNING - FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it. */
+  /**
+   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+   * cancel it. Code: `FAILED_PRECONDITION`.
+   */
   ERROR_REASON_OPERATION_RUNNING: 27,
-  /** ERROR_REASON_NOT_READY - FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them. */
+  /**
+   * ERROR_REASON_NOT_READY - Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+   * lists them. Code: `FAILED_PRECONDITION`.
+   */
   ERROR_REASON_NOT_READY: 28,
-  /** ERROR_REASON_RESUME_INVALID - INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one. */
+  /**
+   * ERROR_REASON_RESUME_INVALID - A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * `INVALID_ARGUMENT`.
+   */
   ERROR_REASON_RESUME_INVALID: 29,
   /**
-   * ERROR_REASON_REQUEST_FORGOTTEN - ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-   * attempt was part of that. Read the key.
+   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
    */
   ERROR_REASON_REQUEST_FORGOTTEN: 30,
   /**
-   * ERROR_REASON_WRITER_EXPIRED - FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-   * attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+   * ERROR_REASON_WRITER_EXPIRED - The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+   * `ABORTED` for a retry, because an earlier attempt may have been counted.
    */
   ERROR_REASON_WRITER_EXPIRED: 31,
   UNRECOGNIZED: -1,
@@ -674,15 +697,15 @@ export function errorReasonToJSON(object: ErrorReason): string {
   }
 }
 
-/** What a failed call means for the write it asked for. */
+/** Whether a failed write was applied. */
 export const WriteOutcome = {
   /** WRITE_OUTCOME_UNSPECIFIED - The call was not a write. */
   WRITE_OUTCOME_UNSPECIFIED: 0,
-  /** WRITE_OUTCOME_NOT_APPLIED - The write did not happen and will never become visible. */
+  /** WRITE_OUTCOME_NOT_APPLIED - The write was not applied and will never become visible. */
   WRITE_OUTCOME_NOT_APPLIED: 1,
   /**
-   * WRITE_OUTCOME_UNKNOWN - Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-   * send it again with the same request id.
+   * WRITE_OUTCOME_UNKNOWN - A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+   * the same request ID.
    */
   WRITE_OUTCOME_UNKNOWN: 2,
   UNRECOGNIZED: -1,
@@ -729,63 +752,67 @@ export function writeOutcomeToJSON(object: WriteOutcome): string {
   }
 }
 
-/** Names one record: a key inside a bucket, or a key inside a group inside a bucket. */
+/** The address of one record: a key in a bucket, or a key in a key group in a bucket. */
 export interface Key {
   /**
-   * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-   * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
    */
   bucket: string;
-  /** The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group. */
+  /** The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set. */
   key: Uint8Array;
   /**
-   * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-   * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * unset or empty, the key has no group.
+   *
+   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+   * supports groups. After that write, you can't downgrade to an earlier release.
    */
   group?:
     | Uint8Array
     | undefined;
   /**
-   * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-   * in another group is another record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+   * bytes together with `group`. The same `group_key` in another group is a different record.
    */
   groupKey?: Uint8Array | undefined;
 }
 
-/** Some keys of one bucket: all that meet every bound that is set. */
+/** A set of keys in one bucket. A key is in the range if it satisfies every bound that is set. */
 export interface KeyRange {
-  /** The bucket. Empty: "default". */
+  /** The name of the bucket. Default: the bucket `default`. */
   bucket: string;
   /**
-   * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-   * all keys of the bucket, but with any bound below only those without a group.
+   * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
    */
   group?:
     | Uint8Array
     | undefined;
-  /** Only keys that begin with these bytes: at most 1,024. Default: empty, all. */
+  /** Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys. */
   prefix: Uint8Array;
-  /** Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first. */
+  /** The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound. */
   start: Uint8Array;
-  /** Only keys before this one: at most 1,024 bytes. Default: empty, to the last. */
+  /** The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound. */
   end: Uint8Array;
 }
 
-/** What a client stores under a key. */
+/** The data that a client stores under a key. */
 export interface Value {
   /**
-   * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-   * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    */
   data: Uint8Array;
   /**
-   * What the content is, for example "application/json". Kept and returned, never interpreted.
-   * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+   * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
    */
   contentType: string;
   /**
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    */
   metadata: { [key: string]: string };
 }
@@ -795,100 +822,106 @@ export interface Value_MetadataEntry {
   value: string;
 }
 
-/** The name of one write, given by the replica that coordinated it. Never used for another write. */
+/** The unique identifier of one write, assigned by the coordinating replica. A dot is never reused. */
 export interface Dot {
   /**
-   * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-   * replaced gets a new id.
+   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+   * ID.
    */
   replica: number;
-  /** Renewed whenever the replica cannot prove that it remembers what it wrote under this key. */
+  /**
+   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+   * writes to this key.
+   */
   epoch: number;
-  /** Counts the writes of one (key, replica, epoch) without gaps, from 1. */
+  /** The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps. */
   counter: number;
 }
 
 /**
- * Which writes somebody has seen: a set of dots without gaps.
+ * A summary of the writes that have been seen, as a set of dots without gaps.
  *
- * Clock a descends clock b if and only if every entry of b is covered by an entry of a. A version
- * has superseded another if its clock covers the other's dot; two versions are concurrent if neither
- * clock covers the dot of the other.
+ * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
+ * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
  */
 export interface VectorClock {
   /**
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    */
   entries: Dot[];
 }
 
-/** One of the concurrent versions ("siblings") of a key. */
+/** One version of a key. Concurrent versions are called siblings. */
 export interface Version {
-  /** What the write said. */
+  /** The content of the version. */
   body:
     | //
-    /** The value that was put. */
+    /** A value that was stored with `Put`. */
     { $case: "value"; value: Value }
     | //
     /**
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      */
     { $case: "deleted"; value: Deletion }
     | //
-    /** What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`. */
+    /**
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
+     */
     { $case: "merged"; value: MergedValue }
     | undefined;
-  /** The name of the write that made this version. */
+  /** The dot of the write that created this version. */
   dot:
     | Dot
     | undefined;
   /**
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    */
   clock:
     | VectorClock
     | undefined;
   /**
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    */
   writtenAt:
     | Timestamp
     | undefined;
   /**
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    */
   expireTime: Timestamp | undefined;
 }
 
-/** Marks a version as a delete. Has no content: a delete carries nothing but its dot and clock. */
+/** Marks a version as a deletion. The message is empty, because a deletion has only a dot and a clock. */
 export interface Deletion {
 }
 
 /**
- * A value that merges by itself, under the names that its types have in Change. Usually one is set. There are several where changes of
- * several types were made under one name.
+ * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
+ * are set if changes of different types were made to the same path.
  */
 export interface MergedValue {
-  /** The fields below this one, by name. */
+  /** The nested fields of a map, by name. */
   fields: { [key: string]: MergedValue };
-  /** A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits. */
+  /** A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1. */
   count?:
     | string
     | undefined;
-  /** A counter that only counts up. At most 2^63 - 1. */
+  /** A grow-only counter, at most 2^63 - 1. */
   countUp?:
     | string
     | undefined;
-  /** A maximum: the largest number that anybody gave. */
+  /** A maximum: the largest number that any client has written. */
   atLeast?:
     | string
     | undefined;
-  /** A minimum: the smallest number that anybody gave. */
+  /** A minimum: the smallest number that any client has written. */
   atMost?:
     | string
     | undefined;
@@ -896,15 +929,15 @@ export interface MergedValue {
   flag?:
     | boolean
     | undefined;
-  /** A register: the value that was assigned last. */
+  /** A register: the most recently assigned value. */
   assign:
     | Value
     | undefined;
-  /** A set, whose members can be added and removed again. */
+  /** A set whose members can be added and removed any number of times. */
   set:
     | Members
     | undefined;
-  /** A set to which a removed member never returns. */
+  /** A set in which a removed member can never be added again. */
   onceSet: Members | undefined;
 }
 
@@ -913,188 +946,198 @@ export interface MergedValue_FieldsEntry {
   value: MergedValue | undefined;
 }
 
-/** What is in a set. */
+/** The contents of a set. */
 export interface Members {
-  /** Each of them once, sorted by their bytes. */
+  /** The distinct members, in byte order. */
   members: Uint8Array[];
 }
 
-/** How a read is carried out. Every field may be left out; unset means the defaults of the bucket. */
+/** Options for a read. All fields are optional, and unset fields use the bucket's defaults. */
 export interface ReadOptions {
   /**
-   * How many replicas must answer. "Absent" needs as many answers as "found". Unset:
-   * Bucket.default_read.
+   * How many replicas must respond. Reporting a key as absent takes as many responses as returning a value. Default:
+   * `Bucket.default_read`.
    */
   strength:
     | //
-    /** A named level. UNSPECIFIED: Bucket.default_read. */
+    /** A named consistency level. If it is unspecified, the read uses `Bucket.default_read`. */
     { $case: "consistency"; value: ConsistencyLevel }
     | //
-    /** An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST. */
+    /**
+     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
+     */
     { $case: "replicas"; value: number }
     | undefined;
   /**
-   * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-   * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-   * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-   * it never answers an older state. Default: empty, no such demand.
+   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+   * never returns an older state. Default: empty, which sets no requirement.
    */
   minContext: Uint8Array;
-  /** What to do when the key holds several versions. Default: RETURN_ALL. */
+  /** What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`. */
   onConflict: ConflictMode;
-  /** Leave Value.data out of the answer: only versions, context and report. Default: false. */
+  /** Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false. */
   omitData: boolean;
   /**
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    */
   fallback: ConsistencyLevel[];
 }
 
-/** How a write is carried out. Every field may be left out; unset means the defaults of the bucket. */
+/** Options for a write. All fields are optional, and unset fields use the bucket's defaults. */
 export interface WriteOptions {
   /**
-   * How many replicas must acknowledge. Every write goes to all N in any case. Unset:
-   * Bucket.default_write.
+   * How many replicas must acknowledge the write. The write is always sent to all N replicas. Default:
+   * `Bucket.default_write`.
    */
   strength:
     | //
-    /** A named level. UNSPECIFIED: Bucket.default_write. */
+    /** A named consistency level. If it is unspecified, the write uses `Bucket.default_write`. */
     { $case: "consistency"; value: ConsistencyLevel }
     | //
-    /** An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST. */
+    /**
+     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
+     */
     { $case: "replicas"; value: number }
     | undefined;
-  /** Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff. */
+  /** Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`. */
   handoff: Handoff;
-  /** When an acknowledgement counts. Default: Bucket.default_durability. */
+  /** How durably the replicas must store the write. Default: `Bucket.default_durability`. */
   durability: Durability;
   /**
-   * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-   * write with a request id counts once, however often and through whichever nodes it is sent, for
-   * as long as the version it made is held (and a short while after). The same id with another body:
-   * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
    */
   requestId: Uint8Array;
   /**
-   * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-   * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-   * (REQUEST_FORGOTTEN). Default: false.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`). Default: false.
    */
   retry?: boolean | undefined;
 }
 
-/** How a read came to its answer. */
+/** Details of how a read was served. */
 export interface ReadReport {
   /**
-   * The level that was met: the one requested or the bucket's default, or one of
-   * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+   * is unspecified if the request gave an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
-  /** How many replicas were asked. */
+  /** The number of replicas that were queried. */
   replicasAsked: number;
-  /** How many of these had answered when the client was answered. */
+  /** The number of replicas that had responded when the coordinator returned the result. */
   replicasAnswered: number;
-  /** How many of these held the state that was answered already. */
+  /** The number of responding replicas that already had the returned state. */
   replicasAgreed: number;
-  /** Whether replicas that were behind are being, or have been, brought up to date. */
+  /** Whether the read started or completed a read repair of stale replicas. */
   repairStarted: boolean;
-  /** The id of the node that coordinated the read. */
+  /** The ID of the node that coordinated the read. */
   coordinator: string;
-  /** The version of the cluster layout that decided which replicas were asked. */
+  /** The map version that determined which replicas were queried. */
   topologyEpoch: number;
 }
 
-/** How far a write had come when the client was answered. It goes on to all N replicas afterwards. */
+/** How far a write had been replicated when the server responded. Replication to all N replicas continues afterward. */
 export interface WriteReport {
   /**
-   * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-   * number of replicas was requested.
+   * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+   * gave an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
-  /** How many replicas of the key had acknowledged. */
+  /** The number of replicas that had acknowledged the write. */
   acked: number;
   /**
-   * How many hints were stored durably for replicas that are away. They count at ANY and with
-   * HANDOFF_SLOPPY only.
+   * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+   * only at `ANY` or with `HANDOFF_SLOPPY`.
    */
   hinted: number;
-  /** How many of `acked` came after an fsync. */
+  /** The number of acknowledging replicas that had flushed the write to disk with fsync. */
   synced: number;
-  /** The request id was known already: this is the answer of the earlier write, nothing new was made. */
+  /**
+   * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+   * was created.
+   */
   replayed: boolean;
-  /** The id of the node that coordinated the write. */
+  /** The ID of the node that coordinated the write. */
   coordinator: string;
-  /** The version of the cluster layout that decided which replicas were written. */
+  /** The map version that determined which replicas were written. */
   topologyEpoch: number;
 }
 
 /**
- * What is known about a failure. Packed into google.rpc.Status.details (trailer
- * `grpc-status-details-bin`) of every call that fails, and into ItemStatus.detail.
+ * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
+ * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
  */
 export interface ErrorDetail {
-  /** Why the call failed. */
+  /** The cause of the failure. */
   reason: ErrorReason;
-  /** What became of the write. UNSPECIFIED for reads. */
+  /** Whether the write was applied. It is unspecified for reads. */
   writeOutcome: WriteOutcome;
   /**
-   * Whether the same message may be sent again without a second effect: always for reads and for
-   * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    */
   safeToRetry: boolean;
   /**
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    */
   retryAfter:
     | Duration
     | undefined;
-  /** How many replicas the level needs. 0: does not apply. */
+  /** The number of replicas that the consistency level requires, or 0 if not applicable. */
   required: number;
-  /** How many replicas of the key were up, as the coordinator saw it. */
+  /** The number of the key's replicas that the coordinator considered up. */
   alive: number;
-  /** How many replicas had answered (reads) or acknowledged (writes). */
+  /** The number of replicas that had responded to the read or acknowledged the write. */
   answered: number;
-  /** The replicas that failed, and why; at most one entry for each replica. */
+  /** The replicas that failed, with at most one entry for each replica. */
   failures: ReplicaFailure[];
-  /** The version of the cluster layout the coordinator used. 0: does not apply. */
+  /** The map version that the coordinator used, or 0 if not applicable. */
   topologyEpoch: number;
   /**
-   * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-   * client can resolve with a Put without another read. Else empty.
+   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
    */
   context: Uint8Array;
   /**
-   * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-   * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-   * permission that the caller lacks, for example "write:carts". Else empty.
+   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+   * `write:carts`. Otherwise it is empty.
    */
   field: string;
 }
 
-/** One replica that did not do its part. */
+/** The failure of one replica during a request. */
 export interface ReplicaFailure {
-  /** The id of the node. */
+  /** The ID of the node. */
   nodeId: string;
   /**
-   * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-   * REPLICA_FAILURE for everything else.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
    */
   reason: ErrorReason;
 }
 
 /**
- * The result of one item of a batch or a pipeline: what google.rpc.Status says of a call, without
- * google.protobuf.Any, so that every language can read it.
+ * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
+ * `google.protobuf.Any`, so it is easy to read in every language.
  */
 export interface ItemStatus {
-  /** A google.rpc.Code, the same that a unary call would end with. 0: OK. */
+  /** The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`. */
   code: number;
-  /** The failure in one sentence, for people. Empty if OK. */
+  /** A one-sentence, human-readable description of the error. It is empty on success. */
   message: string;
-  /** The failure, for programs. Unset if OK. */
+  /** The machine-readable details of the error. It is unset on success. */
   detail: ErrorDetail | undefined;
 }
 

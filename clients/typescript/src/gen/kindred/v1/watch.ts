@@ -15,70 +15,88 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/watch.proto";
 
-/** Asks for changes. */
+/** A request to watch for changes. */
 export interface WatchRequest {
-  /** What to watch. Required. */
+  /** The keys to watch. Required. */
   target:
     | //
-    /** One key. */
+    /** Watches one key. */
     { $case: "key"; value: Key }
     | //
-    /** All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED. */
+    /**
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     */
     { $case: "range"; value: KeyRange }
     | undefined;
   /**
-   * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-   * Default: from now on.
+   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+   * time.
    */
   resumeToken: Uint8Array;
-  /** Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false. */
+  /**
+   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+   * initial state is sent only if the watch can't continue from the token. Default: false.
+   */
   includeCurrent: boolean;
-  /** Leave out Value.data. Default: false. */
+  /** Whether to leave out `Value.data`. Default: false. */
   omitData: boolean;
 }
 
-/** Some changes, or a sign of life. */
+/** A group of changes, or a heartbeat. */
 export interface WatchResponse {
-  /** What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence. */
+  /**
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
+   */
   changes: KeyChange[];
   /**
-   * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-   * Without it, read the target once `synced` has come.
+   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+   * wait for `synced` and then read the watched keys yourself.
    */
   gap: boolean;
   /**
-   * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-   * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
    */
   synced: boolean;
   /**
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    */
   completeUntil:
     | Timestamp
     | undefined;
   /**
-   * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-   * Then the watch begins with a gap.
+   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+   * with a gap.
    */
   resumeToken: Uint8Array;
 }
 
-/** A key that has changed. */
+/** A change to one key. */
 export interface KeyChange {
   /** The key. */
   key:
     | Key
     | undefined;
   /**
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    */
   state:
     | GetResponse
     | undefined;
-  /** Sent because another replica is followed now: you may have had it, and newer ones. */
+  /**
+   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * or a newer one.
+   */
   replayed: boolean;
 }
 
@@ -489,15 +507,16 @@ export const KeyChange: MessageFns<KeyChange> = {
   },
 };
 
-/** Follows changes. */
+/** Streams changes to keys. */
 export type WatchServiceDefinition = typeof WatchServiceDefinition;
 export const WatchServiceDefinition = {
   name: "WatchService",
   fullName: "kindred.v1.WatchService",
   methods: {
     /**
-     * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-     * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+     * Resume it through another node with the last resume token.
      */
     watch: {
       name: "Watch",
@@ -512,8 +531,9 @@ export const WatchServiceDefinition = {
 
 export interface WatchServiceImplementation<CallContextExt = {}> {
   /**
-   * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-   * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+   * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+   * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+   * Resume it through another node with the last resume token.
    */
   watch(
     request: WatchRequest,
@@ -523,8 +543,9 @@ export interface WatchServiceImplementation<CallContextExt = {}> {
 
 export interface WatchServiceClient<CallOptionsExt = {}> {
   /**
-   * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-   * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+   * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+   * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+   * Resume it through another node with the last resume token.
    */
   watch(request: DeepPartial<WatchRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<WatchResponse>;
 }
