@@ -1,4 +1,4 @@
-# Run by run/generate at the root of the repository. The options are those of the root's buf.gen.yaml, which says why.
+# Used by run/generate from the repository root. The options match the root's buf.gen.yaml, which explains them.
 version: v2
 plugins:
   - local: node_modules/.bin/protoc-gen-ts_proto
@@ -9,9 +9,9 @@ plugins:
     opt:
       - outputServices=nice-grpc
       - outputServices=generic-definitions
-      # Numbers on the wire stay below 2^53; a larger one is refused by the decoder.
+      # Numbers on the wire stay below 2^53. The decoder rejects larger ones.
       - forceLong=number
-      # But counters of clients may be larger: they are text, as their fields say.
+      # User counters can be larger, so their fields are annotated to decode as strings.
       - useJsTypeOverride=true
       - enumsAsLiterals=true
       - oneof=unions-value

@@ -1,5 +1,5 @@
 /**
- * Measures the client against a running cluster, beside the bare stubs, and prints one line of JSON.
+ * Benchmarks the client and the raw stubs against a running cluster, and prints one line of JSON.
  *
  *     node bench/main.ts 127.0.0.1:7400,127.0.0.1:7401 10
  */
@@ -10,7 +10,7 @@ import { Client, type Pipeline } from '../src/index.ts';
 
 const IN_FLIGHT = 64;
 const PIPELINE_IN_FLIGHT = 1024;
-/** Many more than are in flight: concurrent writes of one key wait for each other. */
+/** Far more keys than requests in flight, because concurrent writes to one key are serialized. */
 const KEYS = 10_000;
 const value = Buffer.alloc(100, 'v');
 
@@ -30,7 +30,7 @@ const wireKeyOf = (turn: number): { bucket: string; key: Buffer } => ({
 });
 
 {
-  // So that every read finds something.
+  // Preload the keys so that every read finds a value.
   await using pipeline = client.pipeline({ inFlight: PIPELINE_IN_FLIGHT });
   await Promise.all(Array.from({ length: KEYS }, (_, turn) => pipeline.put('default', keyOf(turn), value)));
 }
@@ -59,7 +59,7 @@ async function pipelined(operation: (pipeline: Pipeline, turn: number) => Promis
   return await rate(PIPELINE_IN_FLIGHT, (turn) => operation(pipeline, turn));
 }
 
-/** Operations a second, with so many in flight. The first tenth warms up and is not counted. */
+/** Returns the operations per second at the given concurrency. The first tenth of the run is an uncounted warmup. */
 async function rate(inFlight: number, operation: (turn: number) => Promise<unknown>): Promise<number> {
   const countFromMs = performance.now() + durationMs / 10;
   const untilMs = performance.now() + durationMs;

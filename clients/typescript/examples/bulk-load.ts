@@ -1,5 +1,5 @@
 /**
- * Many writes over one stream for each node. `ready` holds the loop back while enough is under way.
+ * Loads many keys over one stream per node. `ready` applies backpressure when too many writes are in flight.
  *
  *     node bulk-load.ts 127.0.0.1:7400 127.0.0.1:7401 127.0.0.1:7402
  */
@@ -7,7 +7,7 @@
 import { Client, KindredError } from 'kindred-db-client';
 
 const endpoints = process.argv.length > 2 ? process.argv.slice(2) : ['127.0.0.1:7400'];
-// A bulk load is in no hurry.
+// A bulk load can afford a long timeout.
 const client = new Client(endpoints, { timeoutMs: 30_000 });
 const pipeline = client.pipeline({ inFlight: 256 });
 

@@ -1,5 +1,5 @@
 /**
- * What became of a write that failed, and how to try it again without a second effect.
+ * Checks the outcome of a failed write, and retries the write without applying it twice.
  *
  *     node errors.ts 127.0.0.1:7400
  */
@@ -18,18 +18,18 @@ try {
       console.log(`nothing was written: ${error.reason}`);
       break;
     default:
-      // It may have been written. With the same request id it counts once, however often it is sent.
+      // The write may have been applied. Reusing its request ID makes the retry safe.
       await client.put('no-such-bucket', 'order/17', 'paid', { requestId: error.requestId });
   }
 }
 
-// Or ask. The id is kept beside the order, so that a process that starts anew can still do so.
+// You can also look up the outcome. Store the ID with the order, so that a restarted process can still do so.
 const requestId = crypto.getRandomValues(new Uint8Array(16));
 await client.put('default', 'order/17', 'paid', { requestId });
 const outcome = await client.writeOutcome('default', 'order/17', requestId);
 console.log(`order 17: ${outcome.state}`);
 
-// A caller that loses patience.
+// Cancel an operation with an AbortSignal.
 try {
   await client.get('default', 'order/17', { signal: AbortSignal.abort() });
 } catch (error) {

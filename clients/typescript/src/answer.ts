@@ -1,4 +1,4 @@
-/** What the server answers, in the form in which callers get it. */
+/** Converts server responses to the result types of the public API. */
 
 import { Context } from './context.ts';
 import type { Timestamp } from './gen/google/protobuf/timestamp.ts';
@@ -24,96 +24,96 @@ import type { ConsistencyLevel } from './options.ts';
 import { Value } from './value.ts';
 import type { Dot, ValueVersion, Version } from './version.ts';
 
-/** How a read came to its answer. */
+/** Details of how a read was served. */
 export interface ReadReport {
-  /** The level that was met. Undefined: a number of replicas was asked for. */
+  /** The consistency level that was met. Undefined if the request specified a number of replicas. */
   readonly achieved: ConsistencyLevel | undefined;
   readonly replicasAsked: number;
   readonly replicasAnswered: number;
-  /** How many held the state that was answered already. */
+  /** The number of replicas that already had the returned state. */
   readonly replicasAgreed: number;
   readonly repairStarted: boolean;
-  /** The id of the node that coordinated the read. */
+  /** The ID of the node that coordinated the read. */
   readonly coordinator: string;
-  /** The version of the cluster's layout. */
+  /** The cluster map version. */
   readonly topologyEpoch: number;
 }
 
-/** How far a write had come when it was answered. It goes on to all replicas. */
+/** The progress of a write at the time of the response. Replication to the remaining replicas continues afterward. */
 export interface WriteReport {
-  /** The level that was met. Undefined: a number of replicas was asked for. */
+  /** The consistency level that was met. Undefined if the request specified a number of replicas. */
   readonly achieved: ConsistencyLevel | undefined;
-  /** How many replicas had acknowledged. */
+  /** The number of replicas that had acknowledged the write. */
   readonly acked: number;
-  /** How many hints were stored for replicas that are away. */
+  /** The number of hints stored for unavailable replicas. */
   readonly hinted: number;
-  /** How many of `acked` came after an fsync. */
+  /** The number of acknowledgments in `acked` that followed an fsync. */
   readonly synced: number;
-  /** The request id was known already: this is the answer of the earlier write. */
+  /** True if the server recognized the request ID and returned the result of the earlier write. */
   readonly replayed: boolean;
-  /** The id of the node that coordinated the write. */
+  /** The ID of the node that coordinated the write. */
   readonly coordinator: string;
-  /** The version of the cluster's layout. */
+  /** The cluster map version. */
   readonly topologyEpoch: number;
 }
 
 interface ReadAnswer {
-  /** Covers all that is stored, deletions included. */
+  /** Covers every stored version, including deletions. */
   readonly context: Context;
   readonly report: ReadReport;
-  /** Names this state of the key, and grows with every write. Undefined: the bucket is not linearizable. */
+  /** Identifies this state of the key, and increases with every write. Undefined unless the bucket is linearizable. */
   readonly revision?: number | undefined;
 }
 
-/** One value. */
+/** The key has exactly one value. */
 export interface Found extends ReadAnswer {
   readonly state: 'found';
   readonly value: Value;
-  /** The value with its dot, clock and times. */
+  /** The value with its dot, vector clock and timestamps. */
   readonly version: ValueVersion;
 }
 
-/** Several versions that raced, at least one of them a value. Merge them, and put the result with `context`. */
+/** The key has siblings, and at least one is a value. Merge them, and put the result with `context`. */
 export interface Conflict extends ReadAnswer {
   readonly state: 'conflict';
   /** Sorted by dot. */
   readonly versions: readonly Version[];
 }
 
-/** Never written, deleted or expired. The context lets the next write supersede the deletion. */
+/** The key was never written, was deleted or has expired. Pass the context to the next write to supersede the deletion. */
 export interface Absent extends ReadAnswer {
   readonly state: 'absent';
 }
 
-/** What a read found. */
+/** The result of a read. */
 export type GetResult = Found | Conflict | Absent;
 
-/** A put or a delete that was done. */
+/** The result of a successful put or delete. */
 export interface WriteResult {
-  /** Covers this write and what it superseded. */
+  /** Covers this write and the versions that it superseded. */
   readonly context: Context;
-  /** The name of the version that this write made. */
+  /** The identifier of the version that this write created. */
   readonly dot: Dot;
   /**
-   * How many versions the coordinating replica held right after the write, deletions included. More than 1: writes raced,
-   * so read and resolve. 0: not known.
+   * The number of versions on the coordinating replica right after the write, including deletions, or 0 if unknown. A number above
+   * 1 means that there were concurrent writes, so read the key and resolve its siblings.
    */
   readonly versionsHeld: number;
   readonly report: WriteReport;
-  /** What this write has made of the key's revision. Undefined: the bucket is not linearizable. */
+  /** The key's revision after this write. Undefined unless the bucket is linearizable. */
   readonly revision?: number | undefined;
 }
 
-/** A touch that was done. */
+/** The result of a touch. */
 export interface TouchResult {
-  /** False: the key was absent, and nothing was written. */
+  /** False if the key was absent, in which case nothing was written. */
   readonly applied: boolean;
   readonly context: Context;
-  /** Undefined when not applied. */
+  /** Undefined if the touch wasn't applied. */
   readonly report: WriteReport | undefined;
 }
 
-/** What is known of an earlier write: `not-seen` may mean that it is still on its way, or was superseded since. */
+/** The status of an earlier write. A write that is `not-seen` may still be in flight, or may have been superseded. */
 export type WriteOutcomeResult =
   | { readonly state: 'applied'; readonly dot: Dot; readonly context: Context }
   | { readonly state: 'not-seen'; readonly context: Context };
@@ -126,7 +126,7 @@ export function getResultOf(response: GetResponse): GetResult {
   };
   if (response.versions.some(({ body }) => body?.$case === 'merged')) {
     throw new TypeMismatch(
-      'the key holds a value that merges by itself: read it with counter, set or the like',
+      'the key holds a CRDT: read it with counter, set or another data type method',
       response.context,
     );
   }
@@ -146,12 +146,12 @@ export function getResultOf(response: GetResponse): GetResult {
   throw new MalformedAnswer(`state ${response.state} with ${versions.length} versions`);
 }
 
-/** The value of a key that merges by itself. `undefined`: the key is absent. Throws TypeMismatch. */
+/** Returns the key's CRDT value, or `undefined` if the key is absent. Throws TypeMismatch for a plain value. */
 export function mergedValueOf({ versions, state, context }: GetResponse): MergedValue | undefined {
   const [version] = versions;
   if (version?.body?.$case === 'merged' && versions.length === 1) return version.body.value;
   if (state === GetResponse_State.STATE_ABSENT) return undefined;
-  throw new TypeMismatch('the key holds a value that was put: read it with get', context);
+  throw new TypeMismatch('the key holds a plain value: read it with get', context);
 }
 
 export function writeResultOf(response: PutResponse | DeleteResponse): WriteResult {
@@ -181,10 +181,10 @@ export function writeOutcomeResultOf(response: GetWriteOutcomeResponse): WriteOu
   return { state: 'not-seen', context };
 }
 
-/** The key holds a value that was put, and the call was for one that merges by itself; or the reverse. */
+/** The call expected a CRDT and the key holds a plain value, or vice versa. */
 export class TypeMismatch extends Error {
   override readonly name = 'TypeMismatch';
-  /** Of what is stored. */
+  /** The context of the stored value. */
   readonly context: Uint8Array;
 
   constructor(message: string, context: Uint8Array) {
@@ -193,7 +193,7 @@ export class TypeMismatch extends Error {
   }
 }
 
-/** The server answered what its contract does not allow. */
+/** The server's response violates the API contract. */
 export class MalformedAnswer extends Error {
   override readonly name = 'MalformedAnswer';
 }
@@ -213,12 +213,12 @@ function versionOf(version: WireVersion): Version {
 }
 
 function storedValue({ data, contentType, metadata }: WireValue): Value {
-  // The decoder hands out Buffers; a plain Uint8Array over the same memory has no methods that surprise.
+  // The decoder returns Buffers, whose methods differ subtly from Uint8Array's. Expose a plain view of the same memory.
   return new Value(new Uint8Array(data.buffer, data.byteOffset, data.byteLength), { contentType, metadata });
 }
 
 function dotOf(dot: WireDot | undefined): Dot {
-  if (dot === undefined) throw new MalformedAnswer('no dot');
+  if (dot === undefined) throw new MalformedAnswer('the response has no dot');
   return dot;
 }
 
@@ -227,12 +227,12 @@ function microsOf({ seconds, nanos }: Timestamp): number {
 }
 
 function readReportOf(report: WireReadReport | undefined): ReadReport {
-  if (report === undefined) throw new MalformedAnswer('no report');
+  if (report === undefined) throw new MalformedAnswer('the response has no report');
   return { ...report, achieved: levelNames.get(report.achieved) };
 }
 
 function writeReportOf(report: WireWriteReport | undefined): WriteReport {
-  if (report === undefined) throw new MalformedAnswer('no report');
+  if (report === undefined) throw new MalformedAnswer('the response has no report');
   return { ...report, achieved: levelNames.get(report.achieved) };
 }
 

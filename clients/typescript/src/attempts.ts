@@ -1,7 +1,4 @@
-/**
- * Carries one operation out: attempt after attempt on one endpoint after another, for as long as that is safe, within the
- * time and the number of attempts that the caller allows.
- */
+/** Runs an operation and retries it on other endpoints while that is safe, within the caller's timeout and attempt limit. */
 
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
@@ -23,16 +20,16 @@ import type { CallOptions } from './options.ts';
 import { Patience } from './patience.ts';
 import { pause } from './waiting.ts';
 
-/** The options of one call of a stub, and what the server sent last in it. */
+/** The options of one stub call, and the trailer that the server sent. */
 export class StubCall {
   readonly metadata: Metadata;
   readonly signal: AbortSignal;
   trailer: Metadata | undefined;
 
-  /** Without `timeoutMs` the call may take for ever. */
+  /** Without `timeoutMs`, the call has no deadline. */
   constructor(metadata: Readonly<Record<string, string>>, signal: AbortSignal, timeoutMs?: number) {
     this.metadata = new Metadata(metadata);
-    // nice-grpc sets no deadline. The server gives up a little before this, and says what it knows.
+    // nice-grpc doesn't set a deadline. The server gives up slightly before this one and reports the outcome so far.
     if (timeoutMs !== undefined) this.metadata.set('grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`);
     this.signal = signal;
   }
@@ -42,36 +39,36 @@ export class StubCall {
   };
 }
 
-/** An operation that can be sent again. */
+/** An operation that can be retried. */
 export interface Operation<Answer> {
   readonly isWrite: boolean;
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
-  /** Where to send it first, if that can be reached. */
+  /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
-  /** Whether a part of it may have been applied, whatever the last failure says. Left out: it has no parts. */
+  /** Reports whether part of the operation may have been applied, regardless of the last failure. Omitted if it has no parts. */
   readonly isUncertain?: () => boolean;
-  /** Sends it once. */
+  /** Makes one attempt. */
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Answer>;
 }
 
-/** How far an operation is. */
+/** The retry state of an operation. */
 export interface Progress {
-  /** Which attempt this is, from 1. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
-  /** Whether an earlier one may have been applied. */
+  /** True if an earlier attempt may have been applied. */
   readonly isUncertain: boolean;
 }
 
-/** What applies to calls that do not say otherwise. */
+/** The defaults for calls that don't override them. */
 export interface AttemptDefaults {
   readonly timeoutMs: number;
   readonly attempts: number;
-  /** Metadata of every call. */
+  /** Returns the metadata to send with every call. */
   readonly metadata: () => Readonly<Record<string, string>>;
 }
 
-/** Sends operations until they succeed or must not be sent again. */
+/** Retries operations until they succeed or can't be retried. */
 export class Attempts {
   readonly #endpoints: Endpoints;
   readonly #defaults: AttemptDefaults;
@@ -81,7 +78,7 @@ export class Attempts {
     this.#defaults = defaults;
   }
 
-  /** The answer to an operation. Throws KindredError. */
+  /** Runs an operation and returns its result. Throws KindredError. */
   async run<Answer>(operation: Operation<Answer>, options: CallOptions): Promise<Answer> {
     using patience = prepared(operation.isWrite, () => new Patience(options, this.#defaults));
     let isUncertain = false;
@@ -95,7 +92,7 @@ export class Attempts {
       const failure: Failure = result.failure;
       isUncertain ||= outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true;
       const waitMs = backoffMs(attempt, Math.random(), retryAfterMs(failure));
-      // No use in waiting for a time at which nothing may be sent any more.
+      // Don't back off past the deadline.
       if (attempt >= patience.attempts || !isRetryable(failure) || waitMs >= patience.remainingMs) {
         const { isWrite, requestId } = operation;
         throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain });
@@ -105,12 +102,13 @@ export class Attempts {
     }
   }
 
-  /** What applies to operations that do not say otherwise. */
   get defaults(): AttemptDefaults {
     return this.#defaults;
   }
 
-  /** A call that ends with the signal, and, if it is given, after this time. Throws AttemptFailed when there is no token. */
+  /**
+   * Creates a call that ends when `signal` is aborted or `timeoutMs` elapses. Throws AttemptFailed if the token function throws.
+   */
   call(signal: AbortSignal, timeoutMs?: number): StubCall {
     return new StubCall(this.#metadata(), signal, timeoutMs);
   }
@@ -156,7 +154,7 @@ export class Attempts {
       call = this.call(patience.signal, patience.remainingMs);
       return { kind: 'answered', answer: await operation.send(endpoint, call, progress) };
     } catch (error) {
-      // What the server said in the last moment is worth more than that the time is over.
+      // A last-moment error from the server is more informative than the timeout.
       if (patience.signal.aborted && !(error instanceof ClientError)) {
         return { kind: 'failed', failure: patience.failure({ isSent: true, endpoint: endpoint.address }) };
       }

@@ -1,16 +1,18 @@
-/** How long to wait between attempts: exponential backoff with full jitter. */
+/** Exponential backoff with full jitter. */
 
 const FIRST_MS = 25;
 const LONGEST_MS = 1000;
 
-/** Milliseconds to wait after attempt number `attempt`, from 1. `random` is from 0 to 1, never less than `atLeastMs`. */
+/**
+ * Returns the delay in milliseconds after an attempt (numbered from 1), which is at least `atLeastMs`. `random` is between 0 and 1.
+ */
 export function backoffMs(attempt: number, random: number, atLeastMs = 0): number {
   return Math.max(atLeastMs, raceBackoffMs(attempt, random, FIRST_MS));
 }
 
 /**
- * Milliseconds to wait after so many lost races. Writers race when one begins while another reads and writes, so the range
- * that the time is drawn from begins with `roundMs`, which is how long a read and a write take.
+ * Returns the delay in milliseconds after `races` lost races. Writers conflict when their read-write cycles overlap, so the backoff
+ * window starts at `roundMs`, the duration of one cycle.
  */
 export function raceBackoffMs(races: number, random: number, roundMs: number): number {
   return random * Math.min(LONGEST_MS, roundMs * 2 ** (races - 1));

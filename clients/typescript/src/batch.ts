@@ -1,6 +1,6 @@
 /**
- * Batches: many keys in one call, answered one by one as they come. Items that failed only for now, or have no answer when a
- * connection breaks, are sent again without the others, through another endpoint.
+ * A batch sends many keys in one call and streams back their results. Only the items that had a transient failure, or had no
+ * response when the connection broke, are retried on another endpoint.
  */
 
 import { ClientError, Status } from 'nice-grpc';
@@ -22,23 +22,23 @@ import type { ItemStatus } from './gen/kindred/v1/types.ts';
 import type { CallOptions, Causality, Expiry, Key, WriteOptions } from './options.ts';
 import type { ValueLike } from './value.ts';
 
-/** One key of a batch of reads. */
+/** One key of a batch read. */
 export interface BatchKey {
   readonly bucket: string;
   readonly key: Key;
 }
 
-/** One write of a batch. Its own options come before those of the batch. */
+/** One write in a batch. Its options override the batch's options. */
 export type Mutation =
   | ({ readonly kind: 'put'; readonly value: ValueLike } & BatchKey & Causality & Expiry & WriteOptions)
   | ({ readonly kind: 'delete' } & BatchKey & Causality & WriteOptions);
 
-/** What became of one item: `index` is its place in the batch. */
+/** The result of one item. `index` is the item's position in the batch. */
 export type BatchResult<Answer> =
   | { readonly kind: 'ok'; readonly index: number; readonly answer: Answer }
   | { readonly kind: 'failed'; readonly index: number; readonly error: KindredError };
 
-/** One answer of the server's stream; `index` is its place in what was sent. */
+/** One message of the response stream. `index` is the item's position in this attempt's request. */
 interface ItemResponse {
   readonly index: number;
   readonly status: ItemStatus | undefined;
@@ -46,32 +46,30 @@ interface ItemResponse {
 
 /** An item that has no result yet. */
 export interface OpenItem {
-  /** Its place in the batch. */
+  /** The item's position in the batch. */
   readonly place: number;
-  /** Whether an earlier attempt may have been applied. */
+  /** True if an earlier attempt may have been applied. */
   readonly isUncertain: boolean;
 }
 
-/** The same, as it changes. */
+/** The mutable state of an open item. */
 interface Item extends OpenItem {
   isUncertain: boolean;
-  /** How it failed for now in the last call. Undefined: it had no answer. */
+  /** The item's transient failure in the last attempt. Undefined if it had no response. */
   failure: Failure | undefined;
 }
 
-/** A batch that is to be carried out. */
 interface Batch<Response extends ItemResponse, Answer> {
   readonly isWrite: boolean;
   readonly size: number;
-  /** The request id of an item. Undefined for reads. */
+  /** Returns the request ID of an item, or undefined for reads. */
   requestId(place: number): Uint8Array | undefined;
-  /** Sends these items. */
   send(items: readonly OpenItem[], endpoint: Endpoint, call: StubCall): AsyncIterable<Response>;
-  /** The answer of a response that has no status. */
+  /** Extracts the result from a response that has no error status. */
   answer(response: Response): Answer | undefined;
 }
 
-/** The results, one for each item, in the order in which they come. Throws KindredError for all that have no result. */
+/** Yields one result per item, in order of arrival. Throws one KindredError for all the items that have no result. */
 export async function* runBatch<Response extends ItemResponse, Answer>(
   batch: Batch<Response, Answer>,
   attempts: Attempts,
@@ -98,7 +96,7 @@ export async function* runBatch<Response extends ItemResponse, Answer>(
       send: async (endpoint, call, { attempt, isUncertain }) => {
         const items = [...open];
         for (const item of items) {
-          // What had no answer shares the fate of its call.
+          // An item without a response inherits the outcome of its call.
           if (item.failure === undefined) item.isUncertain ||= isUncertain;
           item.failure = undefined;
         }
@@ -139,18 +137,22 @@ export async function* runBatch<Response extends ItemResponse, Answer>(
   }
 }
 
-/** Ends an attempt that leaves items without a result. The next one waits for as long as any of them asks for. */
+/** Fails the attempt if any item has no result. The next attempt waits for the longest delay that any item's failure requests. */
 function throwIfOpen(items: readonly Item[]): void {
   const failures = items.flatMap(({ failure }) => failure ?? []);
   const unanswered = items.length - failures.length;
   if (unanswered > 0) {
-    throw new ClientError('', Status.UNAVAILABLE, `the stream ended, and ${unanswered} items have no answer`);
+    throw new ClientError(
+      '',
+      Status.UNAVAILABLE,
+      `the stream ended with no response for ${unanswered} items`,
+    );
   }
   const [slowest] = failures.sort((one, other) => retryAfterMs(other) - retryAfterMs(one));
   if (slowest !== undefined) throw new AttemptFailed(slowest);
 }
 
-/** Only this item fails when its key holds a value of the other kind. */
+/** Converts a response to a result or a failure. A type mismatch fails only this item. */
 function resultOf<Response extends ItemResponse, Answer>(
   batch: Batch<Response, Answer>,
   response: Response,
@@ -159,7 +161,7 @@ function resultOf<Response extends ItemResponse, Answer>(
   if (response.status !== undefined) return failureOfItem(response.status, address);
   try {
     const answer = batch.answer(response);
-    if (answer === undefined) throw new MalformedAnswer('an item with neither a status nor a result');
+    if (answer === undefined) throw new MalformedAnswer('a batch item has neither a status nor a result');
     return { answer };
   } catch (error) {
     if (error instanceof TypeMismatch) return failureOfMismatch(error, address);
@@ -167,7 +169,7 @@ function resultOf<Response extends ItemResponse, Answer>(
   }
 }
 
-/** What has come and was not taken yet. It holds at most the items of one batch. */
+/** A queue of results that the caller hasn't consumed yet. The batch size bounds its length. */
 class Arrivals<Item> {
   #items: Item[] = [];
   #ended: { readonly failure: { readonly error: unknown } | undefined } | undefined;

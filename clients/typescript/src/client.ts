@@ -1,5 +1,3 @@
-/** The client: operations on keys of a cluster, through any of its nodes. */
-
 import {
   type GetResult,
   getResultOf,
@@ -65,32 +63,36 @@ import { type UpdateFunction, type UpdateOptions, type UpdateResult, updateKey }
 import type { ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
 
-/** How a client behaves. */
+/** Options for a {@link Client}. */
 export interface ClientOptions {
-  /** Milliseconds for an operation, retries included. Default: 5,000. */
+  /** The time limit of an operation in milliseconds, including retries. Default: 5,000. */
   readonly timeoutMs?: number | undefined;
-  /** How often an operation is sent at most. Default: 4. */
+  /** The maximum number of attempts per operation. Default: 4. */
   readonly attempts?: number | undefined;
-  /** Secures the connections. Default: they are in the clear. */
+  /** Enables TLS. Default: plaintext connections. */
   readonly tls?: TlsOptions | undefined;
-  /** Sent with every call as `authorization: Bearer ...`. A function is asked each time. Other machines get it over TLS only. */
+  /**
+   * The access token, sent with every call as `authorization: Bearer ...`. If it is a function, the client calls it each time.
+   * Sending a token to another machine requires TLS.
+   */
   readonly token?: string | (() => string) | undefined;
-  /** For reads that do not say otherwise. */
+  /** The default options for reads. */
   readonly read?: Omit<ReadOptions, 'minContext'> | undefined;
-  /** For writes that do not say otherwise. */
+  /** The default options for writes. */
   readonly write?: Omit<WriteOptions, 'requestId'> | undefined;
-  /** What becomes of siblings in an update, by bucket. */
+  /** The resolvers that `update` uses to merge siblings, by bucket name. */
   readonly resolvers?: Readonly<Record<string, Resolver>> | undefined;
   /**
-   * Sends each key to a node that holds it, which saves a hop. The client then connects to the addresses that the nodes have
-   * in the cluster's configuration. Default: false.
+   * Sends each request straight to a replica of its key, which saves a network hop. The client then also connects to the node
+   * addresses in the cluster's configuration. Default: false.
    */
   readonly directRouting?: boolean | undefined;
 }
 
 /**
- * Reads and writes keys. It connects when it is first used, and takes its endpoints in turn. Every method may throw {@link KindredError}.
- * Where a method takes a bucket, `bucket/group` means a group in it. Close the client when done, or declare it with `using`.
+ * A client for a Kindred cluster. It connects on first use and sends requests to its endpoints round-robin. Every method can throw
+ * {@link KindredError}. To address a key group, pass `bucket/group` as the bucket. Close the client when you are done, or declare
+ * it with `using`.
  */
 export class Client {
   readonly #endpoints: Endpoints;
@@ -101,7 +103,7 @@ export class Client {
   readonly #isRoutedDirectly: boolean;
   readonly #resolvers: ReadonlyMap<string, Resolver>;
 
-  /** `endpoints` are addresses of nodes as `host:port`; some of the cluster's nodes are enough. */
+  /** Creates a client. `endpoints` are node addresses in the form `host:port`. You don't need to list every node. */
   constructor(endpoints: readonly string[], options: ClientOptions = {}) {
     const { token } = options;
     this.#endpoints = new Endpoints(endpoints, options.tls, token !== undefined);
@@ -120,7 +122,7 @@ export class Client {
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));
   }
 
-  /** Reads a key: one value, several that raced, or none. */
+  /** Reads a key. The result is a single value, a set of siblings, or absent. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
     const request = prepared(false, () => this.#requests.get(bucket, key, options));
     const result = await this.#run(bucket, key, undefined, options, async ({ keyValue }, call) =>
@@ -130,7 +132,7 @@ export class Client {
     return result;
   }
 
-  /** Stores a value. With a context it supersedes exactly what that covers. */
+  /** Stores a value. With a context, the write supersedes exactly the versions that the context covers. */
   async put(bucket: string, key: Key, value: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
     const requestId = options.requestId ?? newRequestId();
     const request = prepared(true, () => this.#requests.put(bucket, key, value, options, requestId));
@@ -141,7 +143,7 @@ export class Client {
     return result;
   }
 
-  /** Deletes a key. A value that raced the delete survives it. */
+  /** Deletes a key. A value that is written concurrently survives the delete. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     const requestId = options.requestId ?? newRequestId();
     const request = prepared(true, () => this.#requests.delete(bucket, key, options, requestId));
@@ -150,7 +152,7 @@ export class Client {
     );
   }
 
-  /** Stores a value if the condition is true at that moment. Only for buckets with `conflict_policy: linearizable`. */
+  /** Atomically stores a value if the condition is true. Requires a bucket with `conflict_policy: linearizable`. */
   async compareAndSet(
     bucket: string,
     key: Key,
@@ -167,7 +169,9 @@ export class Client {
     );
   }
 
-  /** Stores a value if the key has none: of all who try, one succeeds. As {@link compareAndSet} with `absent`. */
+  /**
+   * Stores a value if the key is absent, so only one concurrent caller succeeds. Equivalent to {@link compareAndSet} with `absent`.
+   */
   putIfAbsent(
     bucket: string,
     key: Key,
@@ -177,7 +181,7 @@ export class Client {
     return this.compareAndSet(bucket, key, 'absent', value, options);
   }
 
-  /** Deletes a key if the condition is true at that moment. Only for buckets with `conflict_policy: linearizable`. */
+  /** Atomically deletes a key if the condition is true. Requires a bucket with `conflict_policy: linearizable`. */
   async compareAndDelete(
     bucket: string,
     key: Key,
@@ -194,14 +198,15 @@ export class Client {
   }
 
   /**
-   * Waits for a lock, and takes it: the key `name` of a bucket with `conflict_policy: linearizable`. Release it when done, or
-   * declare it with `await using`. When others hold it for longer than `waitMs`, throws KindredError with the reason KEY_EXISTS.
+   * Waits for a lock and acquires it. The lock is the key `name` in a bucket with `conflict_policy: linearizable`. Release it when
+   * you are done, or declare it with `await using`. Throws KindredError with the reason KEY_EXISTS if the lock is still held after
+   * `waitMs`.
    */
   lock(bucket: string, name: string, options: LockOptions = {}): Promise<Lock> {
     return acquireLock(this, bucket, name, options, this.#attempts.defaults.timeoutMs);
   }
 
-  /** Changes when a key expires, and nothing else about it. A key that holds siblings cannot be touched. */
+  /** Changes a key's expiration time without changing its value. Fails if the key has siblings. */
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
     const requestId = options.requestId ?? newRequestId();
     const request = prepared(true, () => this.#requests.touch(bucket, key, options, requestId));
@@ -210,7 +215,7 @@ export class Client {
     );
   }
 
-  /** Tells whether the write with this request id has happened. `options` say how many replicas to ask. */
+  /** Reports whether the write with this request ID was applied. `options` sets how many replicas to query. */
   async writeOutcome(
     bucket: string,
     key: Key,
@@ -224,8 +229,8 @@ export class Client {
   }
 
   /**
-   * Reads up to 1,000 keys. The results come in any order, one for each key, while the loop runs; an item that fails is a
-   * result, not an exception. Throws KindredError when the call fails for all that have none.
+   * Reads up to 1,000 keys and yields one result per key, in any order. A failed item is yielded as a result, not thrown. Throws
+   * KindredError if the call itself fails, which applies to every item that has no result yet.
    */
   async *batchGet(
     keys: readonly BatchKey[],
@@ -253,7 +258,7 @@ export class Client {
     );
   }
 
-  /** Makes up to 1,000 writes that have nothing to do with each other. The results come as in {@link batchGet}. */
+  /** Applies up to 1,000 independent writes. Yields results in the same way as {@link batchGet}. */
   async *batchWrite(
     mutations: readonly Mutation[],
     options: BatchWriteOptions = {},
@@ -286,9 +291,9 @@ export class Client {
   }
 
   /**
-   * Reads a key, resolves its siblings, and writes what `change` makes of it, with the context of the read. Tries again until
-   * `timeoutMs` is over when other writers race it. `change` may be called again, but only if its write was not applied.
-   * Throws ConflictError when there are siblings and no resolver.
+   * Reads a key, resolves its siblings, calls `change`, and writes the result with the context of the read. If it loses a race with
+   * another writer, it retries until `timeoutMs` elapses. `change` can be called again, but only if its previous result wasn't
+   * applied. Throws ConflictError if the key has siblings and no resolver.
    */
   async update(
     bucket: string,
@@ -312,70 +317,70 @@ export class Client {
   }
 
   /**
-   * A counter, which needs no read before it and leaves no siblings. Keep the object: what is added while a call is under way goes into the
-   * next one together.
+   * Returns a CRDT counter, which needs no read before a write and never has siblings. Reuse the object: it combines the additions
+   * made while a call is in flight into the next call.
    */
   counter(bucket: string, key: Key, options: CounterOptions = {}): Counter {
     return new Counter(this.#dataType(bucket, key, options), options.path ?? [], options.exact ?? false);
   }
 
-  /** A set of texts that merges by itself. */
+  /** Returns a CRDT set of strings. */
   set(bucket: string, key: Key, options: DataTypeOptions = {}): SharedSet {
     return new SharedSet(this.#dataType(bucket, key, options), options.path ?? []);
   }
 
-  /** A flag that merges by itself. */
+  /** Returns a CRDT flag. */
   flag(bucket: string, key: Key, options: DataTypeOptions = {}): Flag {
     return new Flag(this.#dataType(bucket, key, options), options.path ?? []);
   }
 
-  /** A value of which the latest assignment stays. */
+  /** Returns a register that keeps the latest assigned value. */
   register(bucket: string, key: Key, options: DataTypeOptions = {}): Register {
     return new Register(this.#dataType(bucket, key, options), options.path ?? []);
   }
 
-  /** The largest number that anybody offers. */
+  /** Returns a CRDT that keeps the largest number offered. */
   maximum(bucket: string, key: Key, options: DataTypeOptions = {}): Extremum {
     return new Extremum(this.#dataType(bucket, key, options), options.path ?? [], 'atLeast');
   }
 
-  /** The smallest number that anybody offers. */
+  /** Returns a CRDT that keeps the smallest number offered. */
   minimum(bucket: string, key: Key, options: DataTypeOptions = {}): Extremum {
     return new Extremum(this.#dataType(bucket, key, options), options.path ?? [], 'atMost');
   }
 
-  /** The operations of this client with a memory: reads see the session's own writes and never go back, at any level. */
+  /** Creates a session, which provides read-your-writes and monotonic reads at any consistency level. */
   session(options: SessionOptions = {}): Session {
     return new Session(this, options, this.#attempts.defaults);
   }
 
-  /** Many operations in flight over few streams: the fast path. */
+  /** Creates a pipeline, which multiplexes many operations over a few streams for high throughput. */
   pipeline(options: PipelineOptions = {}): Pipeline {
     const routing = this.#isRoutedDirectly ? this.#routing : undefined;
     return new Pipeline({ ...this.#streamCalls, routing }, options);
   }
 
-  /** The keys of a bucket or a group, or of a range of it. */
+  /** Scans the keys of a bucket or group, optionally limited to a range. */
   scan(bucket: string, options: ScanOptions = {}): Scan<FoundKey> {
     return scanKeys(this.#streamCalls, bucket, options);
   }
 
-  /** The same keys, each with what it holds. */
+  /** Works like {@link scan}, but also yields the state of each key. */
   scanValues(bucket: string, options: ScanValuesOptions = {}): Scan<FoundValue> {
     return scanValues(this.#streamCalls, bucket, options);
   }
 
-  /** How many keys there are. */
+  /** Counts the keys of a bucket or group, optionally limited to a range. */
   count(bucket: string, options: CountOptions = {}): Promise<number> {
     return countKeys(this.#streamCalls, bucket, options);
   }
 
-  /** What changes in a key, a range, a group or a bucket, whoever changes it. */
+  /** Watches a key, range, group or bucket for changes by any client. */
   watch(bucket: string, options: WatchOptions = {}): Watch {
     return new Watch(this.#streamCalls, bucket, options);
   }
 
-  /** The nodes of the cluster. */
+  /** Returns the nodes of the cluster. */
   async topology(options: CallOptions = {}): Promise<Topology> {
     this.#throwIfClosed(undefined);
     return this.#attempts.run(
@@ -388,8 +393,8 @@ export class Client {
   }
 
   /**
-   * The nodes of the cluster now, and again whenever one changes. Leave the loop or abort the signal to end it; through
-   * broken connections it goes on elsewhere.
+   * Yields the current topology, and a new one whenever a node changes. If the connection breaks, the watch resumes on another
+   * node. To stop it, leave the loop or abort the signal.
    */
   async *watchTopology(
     options: Pick<CallOptions, 'signal' | 'attempts'> = {},
@@ -399,13 +404,13 @@ export class Client {
     yield* watchTopology(this.#endpoints, this.#attempts, { signal: options.signal, attemptsMax });
   }
 
-  /** Where a key lives, as direct routing computes it. */
+  /** Returns the placement of a key, as computed by direct routing. */
   async locate(bucket: string, key: Key): Promise<KeyPlacement> {
     this.#throwIfClosed(undefined);
     return this.#routing.place(bucket, key);
   }
 
-  /** Closes the connections as soon as the operations under way are done. No others can be begun. */
+  /** Closes the connections once in-flight operations finish. New operations fail. */
   close(): void {
     this.#endpoints.close();
   }

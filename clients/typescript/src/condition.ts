@@ -1,4 +1,4 @@
-/** Writes that happen only if a condition is true at that moment. Buckets with `conflict_policy: linearizable` take them. */
+/** Conditional writes, which require a bucket with `conflict_policy: linearizable`. */
 
 import { type GetResult, getResultOf, MalformedAnswer, type WriteResult, writeResultOf } from './answer.ts';
 import { Context } from './context.ts';
@@ -8,8 +8,12 @@ import type { CallOptions, WriteOptions } from './options.ts';
 import { Value } from './value.ts';
 
 /**
- * What must be true: the key has no value; it has one; nobody has written it since the answer with this `revision`; or its
- * value has exactly this `data`, which may have been another in between.
+ * The condition of a write.
+ *
+ * - `absent`: the key has no value.
+ * - `present`: the key has a value.
+ * - `revision`: the key hasn't been written since this revision.
+ * - `data`: the value is exactly this data, even if it was different in between.
  */
 export type Condition =
   | 'absent'
@@ -17,39 +21,39 @@ export type Condition =
   | { readonly revision: number }
   | { readonly data: Uint8Array | string };
 
-/** How to write under a condition. */
+/** Options for a conditional write. */
 export interface CompareOptions extends CallOptions, Pick<WriteOptions, 'requestId'> {
-  /** If the condition is false, answer what the key holds, too. Default: false. */
+  /** Also returns the key's current state if the condition is false. Default: false. */
   readonly returnCurrent?: boolean | undefined;
 }
 
-/** The condition was true, and the write is done. */
+/** The condition was true, and the write was applied. */
 export interface Applied extends WriteResult {
   readonly applied: true;
-  /** What this write has made of the key's revision. */
+  /** The key's revision after this write. */
   readonly revision: number;
 }
 
-/** The condition was false, and this call has written nothing. */
+/** The condition was false, so the last attempt wrote nothing. */
 export interface NotApplied {
   readonly applied: false;
   /**
-   * `UNKNOWN`: an earlier attempt had no answer, so it may have been applied, and superseded since. Never with a `revision`
-   * as the condition.
+   * `UNKNOWN` if an earlier attempt had no response, so it may have been applied and then superseded. This never happens with a
+   * `revision` condition.
    */
   readonly outcome: 'NOT_APPLIED' | 'UNKNOWN';
-  /** Covers what the key holds. */
+  /** Covers the key's current state. */
   readonly context: Context;
-  /** The key's revision: a condition for the next try. */
+  /** The key's current revision, which you can use as the condition of the next attempt. */
   readonly revision: number;
-  /** What the key holds, if `returnCurrent` asked for it. */
+  /** The key's current state, if `returnCurrent` was set. */
   readonly current: GetResult | undefined;
 }
 
-/** What became of a write under a condition. */
+/** The result of a conditional write. */
 export type CompareResult = Applied | NotApplied;
 
-/** How linearizable buckets write, whatever the client's other writes do. */
+/** The options for linearizable writes, which override the client's defaults. */
 export const exact: WriteOptions = {
   consistency: 'LINEARIZABLE',
   handoff: 'STRICT',
@@ -62,24 +66,25 @@ export function wireCondition(condition: Condition): WireCondition {
     const { revision } = condition;
     if (Number.isSafeInteger(revision) && revision >= 0)
       return { test: { $case: 'revision', value: revision } };
-    throw new ArgumentRefused('condition.revision', `${revision} is no revision`);
+    throw new ArgumentRefused('condition.revision', `invalid revision ${revision}`);
   }
   if (typeof condition === 'object' && 'data' in condition) {
     return { test: { $case: 'data', value: new Value(condition.data).data } };
   }
-  throw new ArgumentRefused('condition', "give 'absent', 'present', { revision } or { data }");
+  throw new ArgumentRefused('condition', "must be 'absent', 'present', { revision } or { data }");
 }
 
-/** `isUncertain`: an earlier attempt may have been applied. */
+/** Converts the response of a conditional write. `isUncertain` is true if an earlier attempt may have been applied. */
 export function compareResultOf(
   response: PutResponse | DeleteResponse,
   condition: Condition,
   { isUncertain }: { readonly isUncertain: boolean },
 ): CompareResult {
   const { applied, revision, current } = response;
-  if (applied === undefined || revision === undefined) throw new MalformedAnswer('no revision');
+  if (applied === undefined || revision === undefined)
+    throw new MalformedAnswer('the response has no revision');
   if (applied) return { ...writeResultOf(response), applied, revision };
-  // Of a revision the server knows for certain whether an earlier attempt was applied.
+  // With a revision condition, the server always knows whether an earlier attempt was applied.
   const isFinal = !isUncertain || (typeof condition === 'object' && 'revision' in condition);
   return {
     applied,

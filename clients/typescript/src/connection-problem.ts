@@ -1,17 +1,17 @@
-/** Why there is no connection to an endpoint, for people: gRPC passes on the words of Node and OpenSSL. */
+/** Turns the raw Node and OpenSSL errors that gRPC reports into readable explanations of connection failures. */
 
 /** An endpoint that could not be reached. */
 export interface ConnectionProblem {
   readonly address: string;
-  /** Undefined: gRPC does not say why. */
+  /** Undefined if gRPC gave no reason. */
   readonly text: string | undefined;
-  /** Stays until somebody changes a certificate, a clock or the settings. */
+  /** True if the problem persists until an operator changes a certificate, a clock or a setting. */
   readonly isMistake: boolean;
 }
 
 const certificate = 'the certificate of the node';
 
-/** What can be wrong with TLS. The first group of a pattern holds what the library knows beyond that. */
+/** Known TLS errors. A pattern's first capture group holds any additional detail from the library. */
 const mistakes: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
@@ -38,7 +38,7 @@ const others: readonly (readonly [RegExp, string])[] = [
   [/\bENOTFOUND\b|\bEAI_AGAIN\b|^Name resolution failed/, 'its name cannot be resolved'],
 ];
 
-/** `details`: what a call was told that found no connection. `wallMs`: the time of this machine's clock. */
+/** Explains a connection failure. `details` comes from the failed call, and `wallMs` is the local wall-clock time. */
 export function connectionProblem(
   address: string,
   details: string | undefined,
@@ -61,7 +61,7 @@ export function connectionProblem(
   return { address, text: known?.[1] ?? words, isMistake: false };
 }
 
-/** One sentence for all endpoints, with the cause that says most. */
+/** Returns one message for all endpoints, with the most informative cause. */
 export function noConnectionText(problems: readonly ConnectionProblem[]): string {
   const told = problems.find(({ isMistake }) => isMistake) ?? problems.find(({ text }) => text !== undefined);
   const addresses = (of: readonly ConnectionProblem[]): string => of.map(({ address }) => address).join(', ');

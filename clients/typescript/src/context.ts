@@ -1,9 +1,7 @@
-/** What a client has seen of one key, as the opaque token that the server made of it. */
-
 /**
- * Covers the versions that an answer showed. Give it to the next write of the same key, which then supersedes exactly
- * those, or to a read as `minContext`, which then answers no older state. It belongs to one key of one cluster; keep it,
- * send it to another process as text, but do not look inside.
+ * An opaque token that covers the versions of a key that a response returned. Pass it to the next write of the key to supersede
+ * exactly those versions, or to a read as `minContext` to get a state that is at least as recent. A context is valid only for one
+ * key in one cluster. You can store it or send it to another process as text, but don't parse its contents.
  */
 export class Context {
   readonly #bytes: Uint8Array;
@@ -12,33 +10,33 @@ export class Context {
     this.#bytes = bytes;
   }
 
-  /** A context from the bytes of {@link Context.bytes}. */
+  /** Creates a context from {@link Context.bytes}. */
   static fromBytes(bytes: Uint8Array): Context {
-    // `slice` of a Buffer would share its memory.
+    // Copy explicitly, because a Buffer's `slice` shares its memory.
     return new Context(new Uint8Array(bytes));
   }
 
-  /** A context from the text of {@link Context.toString}. */
+  /** Parses the output of {@link Context.toString}. */
   static parse(text: string): Context {
     return new Context(Buffer.from(text, 'base64url'));
   }
 
-  /** The token, at most 4 KiB. Do not change it. */
+  /** The raw token, at most 4 KiB. Don't modify it. */
   get bytes(): Uint8Array {
     return this.#bytes;
   }
 
-  /** Whether both are the same token. Two tokens that differ may still mean the same. */
+  /** Reports whether two tokens are identical. Different tokens can still cover the same versions. */
   equals(other: Context): boolean {
     return Buffer.compare(this.#bytes, other.#bytes) === 0;
   }
 
-  /** The token in base64url, fit for a header or a URL. */
+  /** Returns the token in base64url, which is safe for headers and URLs. */
   toString(): string {
     return Buffer.from(this.#bytes).toString('base64url');
   }
 
-  /** As {@link Context.toString}, so that a context survives JSON. */
+  /** Serializes the context in JSON in the format of {@link Context.toString}. */
   toJSON(): string {
     return this.toString();
   }

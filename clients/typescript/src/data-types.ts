@@ -1,6 +1,6 @@
 /**
- * Values that merge by themselves: counters, sets and others. Each change is one call without a read before it, and changes that race never
- * leave siblings. Each method answers with the value as it is right after the change.
+ * Counters, sets and other CRDTs. Each change is a single call with no prior read, and concurrent changes never create siblings.
+ * Methods return the value as of right after the change.
  */
 
 import { ExactAdder, isInt64 } from './exact-adder.ts';
@@ -9,38 +9,37 @@ import type { MergedValue } from './gen/kindred/v1/types.ts';
 import type { CallOptions, ReadOptions, WriteOptions } from './options.ts';
 import { Value, type ValueLike } from './value.ts';
 
-/** Options of every change. What has to do with time holds for reads, too. */
+/** Options for every change of a data type. The timeout options also apply to reads. */
 export interface DataTypeOptions extends Omit<WriteOptions, 'requestId'>, CallOptions {
-  /**
-   * The field of the key, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
-   */
+  /** The path of a nested field, outermost name first: up to 8 names of 1 to 255 bytes. Default: the key's top-level value. */
   readonly path?: readonly string[] | undefined;
-  /** How long the value lives if a change creates it, in milliseconds. Default: as the bucket says. */
+  /** The TTL in milliseconds, if a change creates the value. Default: the bucket's setting. */
   readonly ttlMs?: number | undefined;
-  /** How to read. */
+  /** The options for reads. */
   readonly read?: Pick<ReadOptions, 'consistency' | 'replicas' | 'fallback'> | undefined;
 }
 
-/** Options of a counter. */
+/** Options for a counter. */
 export interface CounterOptions extends DataTypeOptions {
   /**
-   * Counts everything once, however often the client has to send it. For buckets with `conflict_policy: linearizable`. Default: false.
+   * Counts each addition exactly once, regardless of retries. Requires a bucket with `conflict_policy: linearizable`. Default:
+   * false.
    *
-   * When `add` fails with the outcome UNKNOWN or NOT_APPLIED, what it was to add does not count once a later `add` has succeeded. Only after
-   * WRITER_EXPIRED may earlier additions with the outcome UNKNOWN count. An error with the outcome NONE says that the addition counts, and that the
-   * value could not be read.
+   * If `add` fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded from the count once a later `add` succeeds. The
+   * exception is WRITER_EXPIRED, after which earlier additions with the outcome UNKNOWN may still count. An error with the outcome
+   * NONE means that the addition was counted, but the value couldn't be read.
    */
   readonly exact?: boolean | undefined;
 }
 
-/** How a data type reaches its key. */
+/** The calls through which a data type accesses its key. */
 export interface DataTypeCalls {
   update(changes: readonly Change[]): Promise<Updated>;
-  /** `undefined`: the key holds nothing. */
+  /** Returns `undefined` if the key is absent. */
   read(): Promise<MergedValue | undefined>;
 }
 
-/** Without a value if that is too large, or if the client may not read it. */
+/** The result of an update. `value` is omitted if it is too large or the client has no permission to read it. */
 export type Updated = Pick<UpdateResponse, 'value' | 'writerId'>;
 
 type Action = NonNullable<Change['change']>;
@@ -55,7 +54,7 @@ class Field {
     this.#path = path;
   }
 
-  /** Makes the change, and answers with the field as it is then. */
+  /** Applies a change and returns the field's new value. */
   async change(action: Action): Promise<MergedValue> {
     return await this.shown(await this.update(action));
   }
@@ -64,7 +63,7 @@ class Field {
     return this.#calls.update([{ path: [...this.#path], change: action }]);
   }
 
-  /** The field as it is after a change. */
+  /** Returns the field's value after an update, and reads it if the response omitted it. */
   async shown({ value }: Updated): Promise<MergedValue> {
     return value === undefined ? await this.read() : fieldOf(value, this.#path);
   }
@@ -82,18 +81,18 @@ function fieldOf(value: MergedValue | undefined, path: readonly string[]): Merge
 
 const nothing: MergedValue = { fields: {}, assign: undefined, set: undefined, onceSet: undefined };
 
-/** What one call adds, for all who wait for its answer. */
+/** The additions that are combined into one call, and their shared result. */
 interface Sum {
   amount: bigint;
   isSent: boolean;
   answer: Promise<bigint>;
 }
 
-/** A counter. What many add at the same time all counts. */
+/** A counter that includes all concurrent additions. */
 export class Counter {
   readonly #field: Field;
   readonly #exact: ExactAdder | undefined;
-  /** Has no answer yet. */
+  /** The most recent sum, until its call completes. */
   #last: Sum | undefined;
 
   constructor(calls: DataTypeCalls, path: readonly string[], isExact: boolean) {
@@ -102,7 +101,10 @@ export class Counter {
     this.#exact = isExact ? new ExactAdder(field) : undefined;
   }
 
-  /** Adds to the counter. What is added at the same time, or while a call is under way, goes into one call together. */
+  /**
+   * Adds to the counter and returns the new value. Additions that are made at the same time, or while a call is in flight, share
+   * one call.
+   */
   add(amount: number | bigint = 1): Promise<bigint> {
     const added = integerOf(amount);
     const last = this.#last;
@@ -115,7 +117,7 @@ export class Counter {
       next.isSent = true;
       return this.#send(next.amount);
     };
-    // Not at once: of the callers who have just had an answer, the others are about to add again, too.
+    // Defer the send, because other callers that just received a result are probably about to add again.
     const before: Promise<unknown> = last?.answer ?? Promise.resolve();
     const answer = before.then(send, send);
     const sum: Sum = Object.assign(next, { answer });
@@ -131,7 +133,7 @@ export class Counter {
     return this.add(-integerOf(amount));
   }
 
-  /** 0 where nobody has counted. */
+  /** Returns the count, or 0 if nothing was ever added. */
   async value(): Promise<bigint> {
     return BigInt((await this.#field.read()).count ?? 0);
   }
@@ -143,7 +145,7 @@ export class Counter {
   }
 }
 
-/** A set of texts. Adding a member wins over a removal that had not seen it. */
+/** A set of strings. An add wins over a concurrent removal. */
 export class SharedSet {
   readonly #field: Field;
 
@@ -151,7 +153,7 @@ export class SharedSet {
     this.#field = new Field(calls, path);
   }
 
-  /** Each 1 to 1,024 bytes of UTF-8. */
+  /** Adds members and returns the new set. Each member must be 1 to 1,024 bytes of UTF-8. */
   async add(...members: readonly string[]): Promise<Set<string>> {
     return membersOf(
       await this.#field.change({ $case: 'set', value: { add: members.map(bytesOf), remove: [] } }),
@@ -173,7 +175,7 @@ export class SharedSet {
   }
 }
 
-/** On or off. Enabling wins over a disabling that had not seen it. */
+/** A boolean flag. An enable wins over a concurrent disable. */
 export class Flag {
   readonly #field: Field;
 
@@ -194,7 +196,7 @@ export class Flag {
   }
 }
 
-/** Holds what was assigned last. */
+/** A register that holds the latest assigned value. */
 export class Register {
   readonly #field: Field;
 
@@ -207,14 +209,14 @@ export class Register {
     await this.#field.change({ $case: 'assign', value: { data, contentType, metadata: { ...metadata } } });
   }
 
-  /** Undefined where nobody has assigned anything. */
+  /** Returns the value, or undefined if none was assigned. */
   async value(): Promise<Value | undefined> {
     const { assign } = await this.#field.read();
     return assign && new Value(assign.data, { contentType: assign.contentType, metadata: assign.metadata });
   }
 }
 
-/** The largest, or the smallest, number that anybody gave. */
+/** The largest or smallest number that any client has offered. */
 export class Extremum {
   readonly #field: Field;
   readonly #kind: 'atLeast' | 'atMost';
@@ -224,13 +226,13 @@ export class Extremum {
     this.#kind = kind;
   }
 
-  /** Takes the number into account. */
+  /** Offers a number and returns the new extremum. */
   async offer(value: number | bigint): Promise<bigint> {
     const changed = await this.#field.change({ $case: this.#kind, value: String(integerOf(value)) });
     return BigInt(changed[this.#kind] ?? 0);
   }
 
-  /** Undefined where nobody has given one. */
+  /** Returns the extremum, or undefined if no number was offered. */
   async value(): Promise<bigint | undefined> {
     const value = (await this.#field.read())[this.#kind];
     return value === undefined ? undefined : BigInt(value);
@@ -239,7 +241,7 @@ export class Extremum {
 
 function integerOf(value: number | bigint): bigint {
   if (typeof value === 'number' && !Number.isSafeInteger(value))
-    throw new RangeError(`${value} is no whole number that can be counted exactly: give a bigint`);
+    throw new RangeError(`${value} is not a safe integer: pass a whole number or a bigint`);
   const integer = BigInt(value);
   if (!isInt64(integer)) throw new RangeError(`${value} is not between -2**63 and 2**63 - 1`);
   return integer;

@@ -1,6 +1,6 @@
 /**
- * The connections of a client, one channel for each endpoint. Operations go in turn to those that are connected; broken
- * ones are passed over while gRPC connects them again.
+ * A client's connections, with one channel per endpoint. Operations go round-robin to the connected endpoints, and skip broken ones
+ * while gRPC reconnects them.
  */
 
 import { isIP } from 'node:net';
@@ -14,22 +14,21 @@ import { type TopologyServiceClient, TopologyServiceDefinition } from './gen/kin
 import { type WatchServiceClient, WatchServiceDefinition } from './gen/kindred/v1/watch.ts';
 import { deferred, resolvedOrAborted } from './waiting.ts';
 
-/** How to secure the connections. All are PEM. */
+/** TLS settings. All values are PEM-encoded. */
 export interface TlsOptions {
-  /** The authorities to trust. Default: those of Node. */
+  /** The certificate authorities to trust. Default: Node's built-in list. */
   readonly ca?: Buffer | undefined;
-  /** The client's certificate and key, for a server that asks for one. */
+  /** The client's certificate and key, for servers that require mutual TLS. */
   readonly cert?: Buffer | undefined;
   readonly key?: Buffer | undefined;
 }
 
 const CONNECT_MS_MAX = 1000;
-/** Of a call that ends at once, unless the endpoint has just come back. */
+/** The timeout of the diagnostic call in `problem`, which fails immediately unless the endpoint has just recovered. */
 const PROBLEM_MS_MAX = 100;
-/** An address that only this machine reaches. */
 const LOOPBACK = /^(localhost|127(\.\d{1,3}){3}|\[::1\]):\d+$/i;
 
-/** One node's address, with the stubs of its services. */
+/** A node's address and the stubs for its services. */
 export class Endpoint {
   readonly address: string;
   readonly keyValue: KeyValueServiceClient;
@@ -38,25 +37,25 @@ export class Endpoint {
   readonly watch: WatchServiceClient;
   readonly #channel: Channel;
   readonly #onChange: () => void;
-  /** Since when it was wanted and has not been connected. */
+  /** When a caller first waited for the current connection attempt. */
   #connectingSinceMs: number | undefined;
 
   constructor(address: string, credentials: ChannelCredentials, onChange: () => void, options: object = {}) {
     this.address = address;
     this.#onChange = onChange;
     this.#channel = createChannel(address, credentials, {
-      // Retries are the client's: only it knows which are safe, and what they mean for the outcome.
+      // The client does its own retries, because gRPC can't tell which are safe or how they affect the write outcome.
       'grpc.enable_retries': 0,
       // Together, these detect a hung node within 15 seconds.
       'grpc.keepalive_time_ms': 10_000,
       'grpc.keepalive_timeout_ms': 5000,
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 2000,
-      // A record with all its siblings may have 8 MiB and more.
+      // A record with all its siblings can exceed 8 MiB.
       'grpc.max_receive_message_length': 16 * 1024 * 1024,
-      // Otherwise an answer from far away brings 64 KiB in a round trip.
+      // The default window limits a response to 64 KiB per round trip, which is slow over long distances.
       'grpc-node.flow_control_window': 4 * 1024 * 1024,
-      // Two clients of one process do not share connections: closing one is nothing to the other.
+      // Don't share connections between clients in one process, so that closing one client doesn't affect another.
       'grpc.use_local_subchannel_pool': 1,
       'grpc.primary_user_agent': 'kindred-typescript',
       ...options,
@@ -73,15 +72,15 @@ export class Endpoint {
     return this.#channel.getConnectivityState(false) === connectivityState.READY;
   }
 
-  /** Connects if there is no connection, and says whether that looks possible: false after an attempt that failed. */
+  /** Starts connecting if necessary. Returns false if the last attempt failed or the channel is closed. */
   connect(): boolean {
     const state = this.#channel.getConnectivityState(true);
     return state !== connectivityState.TRANSIENT_FAILURE && state !== connectivityState.SHUTDOWN;
   }
 
   /**
-   * How long it is worth to wait for a connection to this very endpoint, in milliseconds. 0: an attempt has failed, or takes
-   * too long already, as one to an address that nobody answers at.
+   * How many more milliseconds to wait for a connection to this endpoint. It is 0 if an attempt has failed or has already taken too
+   * long, as happens with an unresponsive address.
    */
   get worthWaitingMs(): number {
     if (!this.connect()) return 0;
@@ -89,13 +88,16 @@ export class Endpoint {
     return Math.max(0, this.#connectingSinceMs + CONNECT_MS_MAX - performance.now());
   }
 
-  /** Why the last attempt to connect has failed. gRPC tells only calls, so this makes one: without a connection it is not sent. */
+  /**
+   * Returns why the last connection attempt failed. gRPC reports the reason only to calls, so this makes a call, which isn't sent
+   * without a connection.
+   */
   async problem(): Promise<ConnectionProblem> {
     let details: string | undefined;
     try {
       await this.topology.getTopology({}, { signal: AbortSignal.timeout(PROBLEM_MS_MAX) });
     } catch (error) {
-      // Anything else is about the client, which is closed, or about the time.
+      // Any other error means that the client is closed or the call timed out.
       if (error instanceof ClientError) details = error.details;
     }
     return connectionProblem(this.address, details, Date.now());
@@ -136,28 +138,27 @@ function securityOf(
   };
 }
 
-/** The endpoints of a client. */
 export class Endpoints {
   readonly #tls: TlsOptions | undefined;
-  /** A token in plain text must not leave this machine. */
+  /** True if the client has a token but no TLS. A plaintext token must not leave this machine. */
   readonly #staysHere: boolean;
   readonly #inTurn: readonly Endpoint[];
-  /** By address; holds also those that direct routing has learned of, which take no turns. */
+  /** Also includes the endpoints that direct routing discovered, which aren't in the rotation. */
   readonly #byAddress = new Map<string, Endpoint>();
   #turn = 0;
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
   readonly #closing = new AbortController();
 
-  /** Throws TypeError for what is no address, and for one to which a token would go in plain text. */
+  /** Throws TypeError if an address is invalid, or if the token would be sent to another machine in plaintext. */
   constructor(addresses: readonly string[], tls: TlsOptions | undefined, hasToken = false) {
     this.#staysHere = hasToken && tls === undefined;
     if (addresses.length === 0) throw new TypeError('a client needs at least one endpoint');
     for (const address of addresses) {
       if (!/^[^/]+:\d+$/.test(address))
-        throw new TypeError(`endpoint "${address}" must be host:port, as 127.0.0.1:7400`);
+        throw new TypeError(`endpoint "${address}" must be host:port, such as 127.0.0.1:7400`);
       if (!this.mayUse(address))
-        throw new TypeError(`others could read the token on its way to ${address}: connect with tls`);
+        throw new TypeError(`cannot send the token to ${address} in plaintext: connect with tls`);
     }
     this.#tls = tls;
     this.#inTurn = [...new Set(addresses)].map((address) => this.at(address));
@@ -167,21 +168,21 @@ export class Endpoints {
     return this.closing.aborted;
   }
 
-  /** Aborted when the client is closed: for what would never end by itself. */
+  /** Aborted when the client is closed, to stop long-lived streams. */
   get closing(): AbortSignal {
     return this.#closing.signal;
   }
 
-  /** Whether calls may go to this address. */
+  /** Reports whether calls are allowed to this address. */
   mayUse(address: string): boolean {
     return !this.#staysHere || LOOPBACK.test(address);
   }
 
-  /** The endpoint of this address, which takes no turns unless the client was made with it. */
+  /** Returns the endpoint for an address, creating it if necessary. Only the constructor's addresses are in the rotation. */
   at(address: string): Endpoint {
     const known = this.#byAddress.get(address);
     if (known !== undefined) return known;
-    // A proxy is another machine.
+    // A proxy would take the token off this machine.
     const options = this.#staysHere ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
@@ -189,7 +190,7 @@ export class Endpoints {
     return endpoint;
   }
 
-  /** Closes those that direct routing learned of and that have no such address. What is under way there may end first. */
+  /** Closes the endpoints that direct routing discovered and that aren't in `addresses`. Their in-flight calls can finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
       if (addresses.has(address) || this.#inTurn.includes(endpoint)) continue;
@@ -199,8 +200,8 @@ export class Endpoints {
   }
 
   /**
-   * The next endpoint that is connected, another one than `last` if there is one. Undefined: none is. Where all that take turns
-   * are down, because their nodes have left the cluster, say, it is any that direct routing has learned of.
+   * Returns the next connected endpoint, avoiding `last` if possible, or undefined if none is connected. If every endpoint in the
+   * rotation is down, for example because those nodes left the cluster, falls back to one that direct routing discovered.
    */
   next(last?: Endpoint): Endpoint | undefined {
     let again: Endpoint | undefined;
@@ -217,8 +218,8 @@ export class Endpoints {
   }
 
   /**
-   * As {@link next}, but waits until one is connected. `unreachable` when all endpoints have failed; `given-up` when
-   * `signal` was aborted first.
+   * Works like {@link next}, but waits for a connection. Returns `unreachable` if all endpoints have failed, or `given-up` if
+   * `signal` is aborted first.
    */
   async connected(signal: AbortSignal, last?: Endpoint): Promise<Endpoint | 'unreachable' | 'given-up'> {
     for (;;) {
@@ -231,7 +232,7 @@ export class Endpoints {
     }
   }
 
-  /** Why none of the endpoints that take turns can be reached. All that ask at the same time get the same answer. */
+  /** Returns why each endpoint in the rotation is unreachable. Concurrent callers share one result. */
   problems(): Promise<readonly ConnectionProblem[]> {
     this.#problems ??= Promise.all(this.#inTurn.map((endpoint) => endpoint.problem())).finally(() => {
       this.#problems = undefined;
@@ -239,7 +240,7 @@ export class Endpoints {
     return this.#problems;
   }
 
-  /** Waits for a connection to this very endpoint, if that is worth it. Whether it is connected then. */
+  /** Waits up to `worthWaitingMs` for this endpoint to connect, and reports whether it did. */
   async connectedSoon(endpoint: Endpoint, signal: AbortSignal): Promise<boolean> {
     while (!endpoint.isConnected) {
       const changed = this.#changed.promise;

@@ -1,4 +1,4 @@
-/** What callers are told of operations that failed. */
+/** The errors that the client throws. */
 
 import { Status } from 'nice-grpc-common';
 import { Context } from './context.ts';
@@ -12,7 +12,7 @@ import type { Version } from './version.ts';
 /** The name of a gRPC status code, for example `UNAVAILABLE`. */
 export type StatusCode = keyof typeof Status;
 
-/** Why the server refused or gave up, for example `NOT_ENOUGH_REPLICAS`; docs/reference/errors.md has the table. */
+/** The specific cause of a failure, for example `NOT_ENOUGH_REPLICAS`. See docs/reference/errors.md for the full list. */
 export type ErrorReason = Exclude<
   keyof typeof WireReasons extends infer Name
     ? Name extends `ERROR_REASON_${infer Rest}`
@@ -23,38 +23,42 @@ export type ErrorReason = Exclude<
 >;
 
 /**
- * What became of the write: `NOT_APPLIED`, it did not happen and never will; `UNKNOWN`, it may have happened, or may yet
- * become visible; `NONE`, the operation was a read. `APPLIED` occurs in a {@link ConflictError} only.
+ * The outcome of a failed operation.
+ *
+ * - `NOT_APPLIED`: the write didn't happen and never will.
+ * - `UNKNOWN`: the write may have happened, or may still become visible.
+ * - `NONE`: the operation was a read.
+ * - `APPLIED`: the write happened. Only a {@link ConflictError} has this outcome.
  */
 export type WriteOutcome = 'NONE' | 'NOT_APPLIED' | 'UNKNOWN' | 'APPLIED';
 
-/** A replica that did not do its part. */
+/** A replica that failed to serve the request. */
 export interface ReplicaFailure {
   readonly nodeId: string;
   readonly reason: ErrorReason | undefined;
 }
 
-/** What the server said of a failure, beyond the code. */
+/** The details that the server reported with a failure. */
 export interface ErrorDetail {
   readonly reason: ErrorReason | undefined;
-  /** How many replicas the level needs. 0: does not apply. */
+  /** The number of replicas that the consistency level requires, or 0 if not applicable. */
   readonly required: number;
-  /** How many replicas of the key were up. */
+  /** The number of the key's replicas that were up. */
   readonly alive: number;
-  /** How many had answered or acknowledged. */
+  /** The number of replicas that had responded. */
   readonly answered: number;
   readonly failures: readonly ReplicaFailure[];
-  /** The field that was not accepted, for example `key.key`. Empty: none. */
+  /** The rejected field, for example `key.key`. Empty if not applicable. */
   readonly field: string;
-  /** With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: covers what is stored. */
+  /** The context of the stored state. Set for TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS. */
   readonly context: Context | undefined;
-  /** How long to wait before another attempt. Undefined: no need to. */
+  /** How long to wait before retrying. Undefined if no delay is needed. */
   readonly retryAfterMs: number | undefined;
-  /** The version of the cluster's layout that was used. 0: does not apply. */
+  /** The cluster map version that the server used, or 0 if not applicable. */
   readonly topologyEpoch: number;
 }
 
-/** What a {@link KindredError} is made of. */
+/** The fields of a {@link KindredError}. */
 export interface ErrorFields {
   readonly code: StatusCode;
   readonly outcome: WriteOutcome;
@@ -66,24 +70,24 @@ export interface ErrorFields {
 }
 
 /**
- * An operation failed, after all the attempts that were allowed and safe. When the caller's signal ended it, `code` is
- * `CANCELLED`, `name` is `AbortError` as elsewhere in JavaScript, and `cause` is the reason of the signal.
+ * The error of an operation that failed after all allowed and safe retries. If the caller's signal aborted the operation, `code` is
+ * `CANCELLED`, `name` is the conventional `AbortError`, and `cause` is the signal's reason.
  */
 export class KindredError extends Error {
   override readonly name: string;
   /** The gRPC status of the last attempt. */
   readonly code: StatusCode;
-  /** What became of the write, over all attempts. Never guessed: in doubt it is UNKNOWN. */
+  /** The outcome of the write across all attempts. It is UNKNOWN unless the client is certain. */
   readonly outcome: WriteOutcome;
-  /** Whether the same message, with the same request id, may be sent again without a second effect. */
+  /** True if resending the request with the same request ID can't apply it twice. */
   readonly safeToRetry: boolean;
-  /** How often the operation was sent, or was about to be. 0: its arguments were refused here. */
+  /** The number of attempts, including those that failed before sending. It is 0 if the client rejected the arguments. */
   readonly attempts: number;
-  /** Where the last attempt went. Undefined: to no node. */
+  /** The endpoint of the last attempt. Undefined if no node was contacted. */
   readonly endpoint: string | undefined;
-  /** What the server said. Undefined: it said nothing, as when a connection breaks. */
+  /** The server's details. Undefined if the server sent none, for example because the connection broke. */
   readonly detail: ErrorDetail | undefined;
-  /** The id under which a write was sent: give it to the same write to try it again. */
+  /** The request ID of the write. To retry the write, pass this ID with it. */
   readonly requestId: Uint8Array | undefined;
 
   constructor(message: string, fields: ErrorFields, options?: ErrorOptions) {
@@ -98,16 +102,16 @@ export class KindredError extends Error {
     this.requestId = fields.requestId;
   }
 
-  /** Which failure of its class it is. Undefined: the server gave no reason, or one that this client does not know. */
+  /** The specific cause. Undefined if the server gave no reason, or one that this client doesn't recognize. */
   get reason(): ErrorReason | undefined {
     return this.detail?.reason;
   }
 }
 
 /**
- * An update met siblings that nobody resolves: the key has no resolver, or its resolver threw (the `cause`), or others wrote
- * first for as long as `timeoutMs` and `updateAttempts` allow. Merge `versions` and put the result with `context`. With the
- * outcome `APPLIED` the change was written, and is among the siblings: do not repeat it.
+ * An update couldn't resolve a key's siblings. Either the key has no resolver, the resolver threw (see `cause`), or other clients
+ * kept writing first until `timeoutMs` or `updateAttempts` ran out. Merge `versions` and put the result with `context`. If the
+ * outcome is `APPLIED`, the change is already stored as one of the siblings, so don't retry it.
  */
 export class ConflictError extends KindredError {
   override readonly name: string = 'ConflictError';
@@ -146,7 +150,10 @@ export class ConflictError extends KindredError {
   }
 }
 
-/** An argument that is refused before anything is sent. Becomes a {@link KindredError} where it is known who calls. */
+/**
+ * An argument that the client rejects before sending anything. A caller that knows the kind of operation converts it to a {@link
+ * KindredError}.
+ */
 export class ArgumentRefused extends Error {
   override readonly name = 'ArgumentRefused';
   readonly field: string;
@@ -158,7 +165,6 @@ export class ArgumentRefused extends Error {
     this.reason = reason;
   }
 
-  /** What the caller gets. */
   toError(isWrite: boolean): KindredError {
     return new KindredError(this.message, {
       code: 'INVALID_ARGUMENT',
@@ -172,7 +178,7 @@ export class ArgumentRefused extends Error {
   }
 }
 
-/** The detail of an error that the client itself found. */
+/** Builds the detail for an error that the client detected locally. */
 export function ownDetail(
   reason: ErrorReason,
   more: Partial<Pick<ErrorDetail, 'field' | 'context'>>,
@@ -191,12 +197,12 @@ export function ownDetail(
   };
 }
 
-/** The name of a numeric status code; UNKNOWN for one that gRPC does not have. */
+/** Returns the name of a numeric status code, or UNKNOWN if gRPC doesn't define it. */
 export function statusCodeOf(code: number): StatusCode {
   return (Status[code] as StatusCode | undefined) ?? 'UNKNOWN';
 }
 
-/** The public form of the server's detail. */
+/** Converts the server's error detail to its public form. */
 export function errorDetailOf(detail: WireDetail): ErrorDetail {
   const { retryAfter } = detail;
   return {

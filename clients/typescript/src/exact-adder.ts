@@ -1,6 +1,6 @@
 /**
- * Adds to a counter of a linearizable bucket by running totals: each call says all that this object has added so far. So a call that has to be
- * sent again counts once, however late it comes.
+ * Adds to a linearizable counter by sending running totals. Each call carries the sum of everything that this object has added, so
+ * a retry counts once, no matter how late it arrives.
  */
 
 import { KindredError } from './error.ts';
@@ -10,17 +10,17 @@ import type { MergedValue } from './gen/kindred/v1/types.ts';
 /** The counter, as a field of its key. */
 export interface CounterField {
   update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
-  /** What the field holds after an update. */
+  /** Returns the field's value after an update. */
   shown(updated: Pick<UpdateResponse, 'value'>): Promise<MergedValue>;
 }
 
-/** What the counter knows of this object. */
+/** This writer's row in the counter. */
 interface Row {
   readonly writerId: Uint8Array;
   sequence: number;
-  /** All that was counted for certain. */
+  /** The total that is known to be counted. */
   total: bigint;
-  /** Whether more may have been counted, by a call that failed. The next one that succeeds leaves its part out. */
+  /** True if a failed call may have counted more. The next successful call overwrites that amount. */
   isUnsettled: boolean;
 }
 
@@ -32,7 +32,7 @@ export class ExactAdder {
     this.#field = field;
   }
 
-  /** One call at a time. */
+  /** Must not be called concurrently. */
   async add(amount: bigint): Promise<MergedValue> {
     return await this.#field.shown(await this.#count(amount));
   }
@@ -53,7 +53,7 @@ export class ExactAdder {
         if (failure?.outcome !== 'NOT_APPLIED') row.isUnsettled = true;
         if (failure?.reason !== 'WRITER_EXPIRED') throw error;
         this.#row = undefined;
-        // A new row could not leave out what may have been counted, so the caller has to hear of it.
+        // A new row can't undo an amount that may have been counted, so report the error to the caller.
         if (isNew || row.isUnsettled) throw error;
       }
     }
@@ -61,7 +61,7 @@ export class ExactAdder {
 
   async #present(amount: bigint): Promise<Row> {
     if (this.#row !== undefined && !isInt64(this.#row.total + amount)) {
-      // A total has 64 bits, so a new row goes on. It could not leave out what may have been counted in this one.
+      // The total would overflow 64 bits, so start a new row. First undo any uncertain amount, which the new row couldn't do.
       if (this.#row.isUnsettled) await this.#count(0n);
       this.#row = undefined;
     }
@@ -72,12 +72,11 @@ export class ExactAdder {
   async #begin(): Promise<Row> {
     const value = { writerId: new Uint8Array(0), sequence: 0, total: '0' };
     const { writerId } = await this.#field.update({ $case: 'runningTotal', value });
-    if (writerId === undefined) throw new Error('the server gave no writer_id');
+    if (writerId === undefined) throw new Error('the response has no writer_id');
     return { writerId, sequence: 0, total: 0n, isUnsettled: false };
   }
 }
 
-/** Whether a counter can hold the number. */
 export function isInt64(value: bigint): boolean {
   return BigInt.asIntN(64, value) === value;
 }

@@ -1,6 +1,6 @@
 /**
- * What the failure of one attempt means: what became of the write, and whether another attempt may be made. One rule above
- * all: a write is called NOT_APPLIED only when that is certain.
+ * Classifies a failed attempt: the outcome of the write, and whether it can be retried. The key invariant is that a write is
+ * reported as NOT_APPLIED only when that is certain.
  */
 
 import { ClientError, type Metadata, Status } from 'nice-grpc';
@@ -22,20 +22,20 @@ import {
   WriteOutcome as WireOutcome,
 } from './gen/kindred/v1/types.ts';
 
-/** How one attempt failed. */
+/** The failure of one attempt. */
 export interface Failure {
   readonly code: StatusCode;
   readonly message: string;
   readonly detail: ErrorDetail | undefined;
   readonly endpoint: string | undefined;
-  /** No node can have received anything of it. */
+  /** True if no node can have received any part of the request. */
   readonly isUnsent: boolean;
-  /** The caller gave up, or time did: no more attempts. */
+  /** True if the operation must not be retried, for example after a cancellation or a timeout. */
   readonly isFinal: boolean;
   readonly cause: unknown;
 }
 
-/** Ends an attempt with a failure that is known already. */
+/** Ends an attempt with a failure that is already classified. */
 export class AttemptFailed extends Error {
   override readonly name = 'AttemptFailed';
   readonly failure: Failure;
@@ -46,7 +46,7 @@ export class AttemptFailed extends Error {
   }
 }
 
-/** The failure that a call ended with. `trailer` is what the server sent last. */
+/** Classifies the error that ended a call. */
 export function failureOfCall(error: unknown, trailer: Metadata | undefined, endpoint: string): Failure {
   if (error instanceof TypeMismatch) return failureOfMismatch(error, endpoint);
   if (error instanceof AttemptFailed) return error.failure;
@@ -75,14 +75,14 @@ export function failureOfCall(error: unknown, trailer: Metadata | undefined, end
   };
 }
 
-/** As the server refuses a write of the wrong kind. */
+/** Builds the same failure that the server returns for a write of the wrong type. */
 export function failureOfMismatch({ message, context }: TypeMismatch, endpoint: string): Failure {
   return {
     code: 'FAILED_PRECONDITION',
     message,
     detail: ErrorDetail.create({
       reason: ErrorReason.ERROR_REASON_TYPE_MISMATCH,
-      // A write only shows what is there if it was refused.
+      // A write returns the stored state only if it was rejected.
       writeOutcome: WireOutcome.WRITE_OUTCOME_NOT_APPLIED,
       safeToRetry: true,
       context,
@@ -94,11 +94,11 @@ export function failureOfMismatch({ message, context }: TypeMismatch, endpoint: 
   };
 }
 
-/** The caller's own function was to give the token of a call, and threw this. */
+/** The caller's token function threw `cause`. */
 export function noToken(cause: unknown): Failure {
   return {
     code: 'UNAUTHENTICATED',
-    message: `no token: ${cause instanceof Error ? cause.message : String(cause)}`,
+    message: `cannot get a token: ${cause instanceof Error ? cause.message : String(cause)}`,
     detail: undefined,
     endpoint: undefined,
     isUnsent: true,
@@ -120,7 +120,7 @@ export function failureOfItem(status: ItemStatus, endpoint: string): Failure {
   };
 }
 
-/** No endpoint has a connection, nor could get one. */
+/** No endpoint is reachable. */
 export function noConnection(problems: readonly ConnectionProblem[]): Failure {
   return {
     code: 'UNAVAILABLE',
@@ -133,7 +133,7 @@ export function noConnection(problems: readonly ConnectionProblem[]): Failure {
   };
 }
 
-/** The server ended a stream that was not done. */
+/** The server ended a stream prematurely. */
 export function streamEnded(endpoint: string): Failure {
   return {
     code: 'UNAVAILABLE',
@@ -146,11 +146,11 @@ export function streamEnded(endpoint: string): Failure {
   };
 }
 
-/** The stream of the operation was opened with a token that has been replaced since. The server has done nothing. */
+/** The operation's stream was opened with a token that has since been replaced. The server didn't execute the operation. */
 export function outdatedToken(endpoint: string): Failure {
   return {
     code: 'UNAVAILABLE',
-    message: 'the stream was opened with an earlier token',
+    message: 'the stream was opened with an outdated token',
     detail: undefined,
     endpoint,
     isUnsent: true,
@@ -167,11 +167,11 @@ export function isExpiredStream(failure: Failure, hasDelivered: boolean): boolea
   return hasDelivered && failure.code === 'UNAUTHENTICATED';
 }
 
-/** The time for the whole operation is over. */
+/** The operation's deadline has passed. */
 export function timedOut(timeoutMs: number, sent: Sent): Failure {
   return {
     code: 'DEADLINE_EXCEEDED',
-    message: sent.isSent ? `no answer within ${timeoutMs} ms` : `not sent within ${timeoutMs} ms`,
+    message: sent.isSent ? `no response within ${timeoutMs} ms` : `not sent within ${timeoutMs} ms`,
     detail: undefined,
     endpoint: sent.endpoint,
     isUnsent: !sent.isSent,
@@ -206,23 +206,22 @@ export function alreadyClosed(what: string): Failure {
   };
 }
 
-/** Whether the attempt that ended may have reached a node, and where it went. */
+/** Whether an attempt may have reached a node, and its endpoint. */
 export interface Sent {
   readonly isSent: boolean;
   readonly endpoint: string | undefined;
 }
 
-/** Nothing was sent. */
 export const notSent: Sent = { isSent: false, endpoint: undefined };
 
-/** What became of the write in this attempt. */
+/** Returns the write outcome of this attempt alone. */
 export function outcomeOf(failure: Failure): 'NOT_APPLIED' | 'UNKNOWN' {
   const { detail } = failure;
   if (detail === undefined) return failure.isUnsent ? 'NOT_APPLIED' : 'UNKNOWN';
   return detail.writeOutcome === WireOutcome.WRITE_OUTCOME_NOT_APPLIED ? 'NOT_APPLIED' : 'UNKNOWN';
 }
 
-/** Whether another attempt with the same request id is harmless and may do better. */
+/** Reports whether a retry with the same request ID is safe and might succeed. */
 export function isRetryable(failure: Failure): boolean {
   const { detail, code } = failure;
   if (failure.isFinal) return false;
@@ -231,7 +230,7 @@ export function isRetryable(failure: Failure): boolean {
     case 'UNAVAILABLE':
     case 'DEADLINE_EXCEEDED':
       return true;
-    // What grpc-js makes of a connection that breaks while a call is under way.
+    // grpc-js reports these codes when a connection breaks during a call.
     case 'INTERNAL':
     case 'UNKNOWN':
       return /RST_STREAM|GOAWAY|ECONNRESET|EPIPE|Connection dropped|socket/i.test(failure.message);
@@ -240,20 +239,20 @@ export function isRetryable(failure: Failure): boolean {
   }
 }
 
-/** How long the server asks to wait before another attempt, in milliseconds. */
+/** Returns the retry delay that the server requested, in milliseconds. */
 export function retryAfterMs(failure: Failure): number {
   const retryAfter = failure.detail?.retryAfter;
   return retryAfter === undefined ? 0 : retryAfter.seconds * 1000 + retryAfter.nanos / 1e6;
 }
 
-/** All that happened to one operation, as its caller is told of it. */
+/** Builds the caller's error from the last failure and the history of the operation. */
 export function errorOf(
   failure: Failure,
   operation: {
     readonly isWrite: boolean;
     readonly requestId: Uint8Array | undefined;
     readonly attempts: number;
-    /** Whether an earlier attempt may have been applied. */
+    /** True if an earlier attempt may have been applied. */
     readonly isUncertain: boolean;
   },
 ): KindredError {
@@ -268,7 +267,7 @@ export function errorOf(
     {
       code: failure.code,
       outcome,
-      // Without a detail nothing is known but that a request id makes every repetition harmless.
+      // Without a detail, rely on the request ID, which makes every retry safe.
       safeToRetry: detail?.safeToRetry ?? true,
       attempts: operation.attempts,
       endpoint: failure.endpoint,
@@ -279,7 +278,7 @@ export function errorOf(
   );
 }
 
-/** Runs what makes a request of the caller's arguments, and tells the caller of the one that was refused. */
+/** Runs `prepare`, which builds a request, and converts a rejected argument to a KindredError. */
 export function prepared<Request>(isWrite: boolean, prepare: () => Request): Request {
   try {
     return prepare();
@@ -289,11 +288,13 @@ export function prepared<Request>(isWrite: boolean, prepare: () => Request): Req
 }
 
 const DETAILS_TRAILER = 'grpc-status-details-bin';
-/** The words of grpc-js. */
+/** The message that grpc-js uses. */
 const CANCELLED_BY_CALLER = 'Cancelled on client';
 const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
-/** A node that resets a stream, or a proxy, cancels a call too. To callers CANCELLED means that they did it themselves. */
+/**
+ * Detects a cancellation by a proxy or by a node that reset the stream. Callers must see CANCELLED only if they canceled the call.
+ */
 function isCancelledByOthers({ code, details }: ClientError): boolean {
   return code === Status.CANCELLED && details !== CANCELLED_BY_CALLER;
 }
@@ -304,13 +305,13 @@ function readDetail(bytes: Uint8Array | string | undefined): ErrorDetail | undef
     const packed = RpcStatus.decode(bytes).details.find(({ typeUrl }) => typeUrl === ERROR_DETAIL_TYPE);
     return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
   } catch {
-    // Damaged, or made by somebody else: as good as none, and without one less is claimed.
+    // Ignore a corrupt or foreign detail. This is safe, because the client assumes less without one.
     return undefined;
   }
 }
 
 function isTransient(reason: ErrorReason, code: StatusCode): boolean {
-  // A reason of a later server: go by the code.
+  // For an unknown reason from a newer server, decide by the status code.
   return transientReasons.has(reason) || (!knownReasons.has(reason) && code === 'UNAVAILABLE');
 }
 

@@ -1,4 +1,4 @@
-/** Keys that were found or followed, and their states. */
+/** The keys and states that scans and watches yield. */
 
 import { type GetResult, getResultOf } from './answer.ts';
 import { Context } from './context.ts';
@@ -12,19 +12,19 @@ import {
 import { placeOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
 
-/** Some keys of a bucket, or of a group in it. What is left out is no bound. Those of a bucket are its keys without a group. */
+/** A range of keys in a bucket or group. Omitted bounds are open. A range in a bucket excludes the keys in its groups. */
 export interface KeyRange {
-  /** Only keys that begin with this. */
+  /** Includes only keys with this prefix. */
   readonly prefix?: Key | undefined;
-  /** Only this key and those after it, byte by byte. */
+  /** The inclusive lower bound, in byte order. */
   readonly start?: Key | undefined;
-  /** Only keys before this one. */
+  /** The exclusive upper bound. */
   readonly end?: Key | undefined;
 }
 
-/** A key that was found. */
+/** A key that a scan or watch returned. */
 export class FoundKey {
-  /** For `get`, `delete` and all others, together with the bucket or the group that was searched. */
+  /** The key's bytes. Pass them to `get`, `delete` or any other method, with the bucket or group that was searched. */
   readonly key: Uint8Array;
 
   constructor(key: WireKey | undefined) {
@@ -38,17 +38,17 @@ export class FoundKey {
   }
 }
 
-/** A counter, a set or another value that merges by itself. Reading it with `counter` and the like answers the same. */
+/** The state of a key that holds a CRDT. Reading it with `counter`, `set` and so on returns the same value. */
 export interface Merged {
   readonly state: 'merged';
-  /** As `kindred-db-client/stubs/types` describes it: `merged.count`, for example. */
+  /** The raw value, for example `merged.count`. See `kindred-db-client/stubs/types` for its fields. */
   readonly merged: MergedValue;
   readonly context: Context;
 }
 
 type WithoutReport<Result> = Result extends unknown ? Omit<Result, 'report'> : never;
 
-/** What a key holds: what `get` answers, without a report, or a value that merges by itself. */
+/** The state of a key: either the result of `get` without its report, or a CRDT. */
 export type KeyState = WithoutReport<GetResult> | Merged;
 
 export function keyStateOf(response: GetResponse): KeyState {
@@ -60,14 +60,14 @@ export function keyStateOf(response: GetResponse): KeyState {
   return state as KeyState;
 }
 
-/** `name`: a bucket, or a group in it. */
+/** `name` is a bucket or `bucket/group`. */
 export function wireRange(name: string, { prefix = '', start = '', end = '' }: KeyRange): WireKeyRange {
-  // An empty group stands for the keys without one. Others would come without the name of their group.
+  // An empty group selects only ungrouped keys. Grouped keys would be yielded without their group's name.
   const { bucket, group = new Uint8Array() } = placeOf(name);
   return { bucket, group, prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
 }
 
-/** Resume tokens are text for callers, as `kindred` prints them. */
+/** Encodes a resume token as text, in the format that `kindred` prints. */
 export function tokenText(token: Uint8Array): string {
   return Buffer.from(token).toString('base64url');
 }

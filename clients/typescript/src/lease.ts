@@ -23,9 +23,9 @@ export interface LeaseKey<Failure extends LeaseFailure> {
   put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
   /** Extends the key's lifetime. `renewal` is absent while the lease is still being acquired, and only then may the call throw. */
   touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
-  /** Whether the write that failed may have been applied. */
+  /** Reports whether the failed write may have been applied. */
   isUncertain(failure: Failure): boolean;
-  /** Whether a node restart, a leader change or an overload can cause this error. */
+  /** Reports whether a node restart, a leader change or an overload can cause this error. */
   isTransient(error: unknown, isFirstTry: boolean): error is Failure;
 }
 
@@ -44,7 +44,7 @@ export interface AcquireOptions<Failure> {
 export interface NotAcquired<Failure> {
   /** Why the last try failed. Undefined if another client held the key. */
   readonly failure: Failure | undefined;
-  /** Whether one of the puts may have been applied. */
+  /** True if one of the puts may have been applied. */
   readonly isUncertain: boolean;
   readonly tries: number;
 }

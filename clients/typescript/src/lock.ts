@@ -1,4 +1,4 @@
-/** Locks: a key that its holder has put and keeps alive, and that expires when the holder is gone. See `lease.ts` for the protocol. */
+/** A lock is a key that its holder writes and keeps renewing. It expires if the holder dies. See `lease.ts` for the protocol. */
 
 import { hostname } from 'node:os';
 import type { Client } from './client.ts';
@@ -6,30 +6,32 @@ import { type CompareResult, exact } from './condition.ts';
 import { ArgumentRefused, KindredError, ownDetail } from './error.ts';
 import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
 
-/** How to take a lock. */
+/** Options for acquiring a lock. */
 export interface LockOptions {
-  /** After how many milliseconds others get the lock of a holder that is gone. Default: 10,000. */
+  /** How many milliseconds the lock outlives a holder that stops renewing it. Default: 10,000. */
   readonly ttlMs?: number | undefined;
-  /** How many milliseconds to wait for others, including through node restarts. 0: one try. Default: until `signal` is aborted. */
+  /**
+   * How many milliseconds to wait for the lock, including through node restarts. Use 0 to try once. Default: until `signal` is
+   * aborted.
+   */
   readonly waitMs?: number | undefined;
-  /** Who holds the lock, for people to read. Default: the host's name and the process's id. */
+  /** A human-readable name for the holder. Default: the hostname and process ID. */
   readonly holder?: string | undefined;
-  /** Ends the waiting. A lock that is held already stays so. */
+  /** Cancels the wait. It has no effect once the lock is held. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What a lock needs of a client. */
 export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete'>;
 
 const TTL_MS_DEFAULT = 10_000;
 
 /**
- * A lock that is held until it is released or lost. Give the `token` to whatever the lock protects, and let that refuse any token
- * smaller than one it has seen: a process that stood still does not know yet that its time is over.
+ * A lock that is held until it is released or lost. A paused process may not notice that its lock has expired, so send `token` with
+ * every request to the protected resource. The resource must reject any token that is smaller than one it has seen.
  */
 export class Lock {
   readonly name: string;
-  /** Greater than that of every earlier holder. */
+  /** The fencing token, which is greater than that of every previous holder. */
   readonly token: number;
   readonly #key: LockKey;
   readonly #lease: Lease;
@@ -42,20 +44,20 @@ export class Lock {
     this.token = key.lastPut.revision;
     this.#key = key;
     this.#lease = lease;
-    void lease.keep(this.signal).then(() => this.#ended.abort(new Error(`the lock "${key.name}" is lost`)));
+    void lease.keep(this.signal).then(() => this.#ended.abort(new Error(`the lock "${key.name}" was lost`)));
   }
 
-  /** Aborted when the lock is lost or released: give it to the work that needs the lock. */
+  /** Aborted when the lock is lost or released. Pass it to the work that the lock protects. */
   get signal(): AbortSignal {
     return this.#ended.signal;
   }
 
-  /** Whether nobody else can hold the lock at this moment. */
+  /** True if no other client can hold the lock at this moment. */
   get isHeld(): boolean {
     return !this.signal.aborted && performance.now() < this.#lease.expiresAtMs;
   }
 
-  /** Lets others have the lock. Harmless if it was lost. If it fails, the lock frees itself after `ttlMs`. */
+  /** Releases the lock. It is safe to call this after the lock was lost. If the call fails, the lock expires after `ttlMs`. */
   release(): Promise<void> {
     this.#ended.abort();
     this.#released ??= this.#key.release();
@@ -77,7 +79,7 @@ export async function acquireLock(
 ): Promise<Lock> {
   const { ttlMs = TTL_MS_DEFAULT, waitMs = Number.POSITIVE_INFINITY, signal } = options;
   const { holder = `${hostname()} ${process.pid}` } = options;
-  if (!(ttlMs > 0)) throw new ArgumentRefused('ttl', 'must be more than zero').toError(true);
+  if (!(ttlMs > 0)) throw new ArgumentRefused('ttl', 'must be greater than zero').toError(true);
   // A response that arrives after the lock has expired is useless.
   const call = { ttlMs, timeoutMs: Math.min(timeoutMs, ttlMs), signal };
   const key = new LockKey(client, { bucket, name, holder }, call);
@@ -89,7 +91,7 @@ export async function acquireLock(
 
 interface LockCall {
   readonly ttlMs: number;
-  /** The longest time for one operation. */
+  /** The timeout of one operation. */
   readonly timeoutMs: number;
   /** Applies only while the lock is being acquired. */
   readonly signal: AbortSignal | undefined;
@@ -139,7 +141,7 @@ class LockKey implements LeaseKey<KindredError> {
     } catch (error) {
       if (isOver(error)) return 'refused';
       if (renewal === undefined) throw error;
-      // Without an attempt, the client is closed and can never renew the lock.
+      // Zero attempts means that the client is closed and can never renew the lock.
       return (error as KindredError).attempts === 0 ? 'refused' : 'failed';
     }
   }
@@ -169,7 +171,7 @@ class LockKey implements LeaseKey<KindredError> {
   }
 }
 
-/** Whether somebody has written the key since: the lock is no longer the holder's. */
+/** Reports whether another client has written the key, which means that the lock is lost. */
 function isOver(error: unknown): boolean {
   return (
     error instanceof KindredError && (error.reason === 'CONFLICT' || error.reason === 'REQUEST_FORGOTTEN')

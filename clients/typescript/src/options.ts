@@ -1,4 +1,4 @@
-/** The options of calls, and the messages that are made of them. */
+/** Call options and their conversion to protobuf messages. */
 
 import type { Context } from './context.ts';
 import { ArgumentRefused } from './error.ts';
@@ -17,10 +17,10 @@ import {
 } from './gen/kindred/v1/types.ts';
 import { placeOf } from './group.ts';
 
-/** A key: 1 to 1,024 bytes. A string means its UTF-8. */
+/** A key of 1 to 1,024 bytes. Strings are encoded as UTF-8. */
 export type Key = string | Uint8Array;
 
-/** How many of a key's N replicas must have answered; see the table of levels in the README of Kindred. */
+/** How many of a key's N replicas must respond. See docs/concepts/consistency.md. */
 export type ConsistencyLevel =
   | 'ANY'
   | 'ONE'
@@ -33,71 +33,71 @@ export type ConsistencyLevel =
   | 'EACH_QUORUM'
   | 'LINEARIZABLE';
 
-/** What a read does with several versions: answer all, answer the one written last, or fail with CONFLICT. */
+/** How a read handles siblings: return them all, return the latest, or fail with CONFLICT. */
 export type ConflictMode = 'RETURN_ALL' | 'PICK_LATEST' | 'FAIL';
 
-/** What a write without a context does with what is there: supersede it, stay beside it, or be refused. */
+/** How a write without a context treats existing versions: supersede them, add a sibling, or fail. */
 export type BlindWrite = 'OVERWRITE' | 'ADD_SIBLING' | 'REJECT';
 
-/** Whether nodes that stand in for absent replicas count. */
+/** Whether acknowledgments from fallback nodes count toward the consistency level. */
 export type Handoff = 'STRICT' | 'SLOPPY';
 
-/** What a replica must have done with a write before its acknowledgement counts. */
+/** How durable a write must be on a replica before its acknowledgment counts. */
 export type Durability = 'BUFFERED' | 'SYNC_ONE' | 'SYNC_QUORUM';
 
-/** What every call takes. */
+/** Options that every call accepts. */
 export interface CallOptions {
-  /** Gives the operation up when aborted. A write that was under way then has the outcome UNKNOWN. */
+  /** Cancels the operation. A write that was in flight has the outcome UNKNOWN. */
   readonly signal?: AbortSignal | undefined;
-  /** Milliseconds for the whole operation, retries included. Default: that of the client. */
+  /** The time limit in milliseconds, including retries. Default: the client's setting. */
   readonly timeoutMs?: number | undefined;
-  /** How often the operation is sent at most. Default: that of the client. */
+  /** The maximum number of attempts. Default: the client's setting. */
   readonly attempts?: number | undefined;
 }
 
-/** How to read. What is left out is as the bucket says. */
+/** Options for reads. Omitted options use the bucket's settings. */
 export interface ReadOptions {
-  /** How many replicas must answer, as a level. Not together with `replicas`. */
+  /** The consistency level. Mutually exclusive with `replicas`. */
   readonly consistency?: ConsistencyLevel | undefined;
-  /** The same as a number, 1 to N. */
+  /** The number of replicas that must respond, from 1 to N. */
   readonly replicas?: number | undefined;
-  /** The answer includes what this context covers, or the read fails with CONTEXT_NOT_REACHED. */
+  /** The result must include everything that this context covers. Otherwise, the read fails with CONTEXT_NOT_REACHED. */
   readonly minContext?: Context | undefined;
   readonly onConflict?: ConflictMode | undefined;
-  /** Leaves the data of values out. */
+  /** Omits the data of values from the result. */
   readonly omitData?: boolean | undefined;
-  /** Weaker levels that will do, in this order, when the one asked for cannot be met. `report.achieved` tells. */
+  /** Weaker levels to accept, in order, if the requested level can't be met. `report.achieved` has the level that was met. */
   readonly fallback?: readonly ConsistencyLevel[] | undefined;
 }
 
-/** How to write. What is left out is as the bucket says. */
+/** Options for writes. Omitted options use the bucket's settings. */
 export interface WriteOptions {
-  /** How many replicas must acknowledge, as a level. Not together with `replicas`. */
+  /** The consistency level. Mutually exclusive with `replicas`. */
   readonly consistency?: ConsistencyLevel | undefined;
-  /** The same as a number, 1 to N. */
+  /** The number of replicas that must acknowledge the write, from 1 to N. */
   readonly replicas?: number | undefined;
   readonly handoff?: Handoff | undefined;
   readonly durability?: Durability | undefined;
   /**
-   * 16 random bytes that name this write: it counts once, however often it is sent. Default: new ones for each call. Give
-   * those of `KindredError.requestId` to try a write of unknown outcome again.
+   * 16 random bytes that identify the write, so that it is applied once even if it is retried. To retry a write whose outcome is
+   * unknown, pass `KindredError.requestId`. Default: a new ID for each call.
    */
   readonly requestId?: Uint8Array | undefined;
 }
 
-/** What a write supersedes: what `context` covers, or what `blind` says. Not both; neither: as the bucket says. */
+/** Selects the versions that a write supersedes. Set `context` or `blind`, but not both. Default: the bucket's setting. */
 export interface Causality {
-  /** From an earlier answer about this key. */
+  /** The context from an earlier result for this key. */
   readonly context?: Context | undefined;
   readonly blind?: BlindWrite | undefined;
 }
 
-/** When a value expires: at most one of these. None: as the bucket says. */
+/** When a value expires. Set at most one field. Default: the bucket's setting. */
 export interface Expiry {
-  /** Milliseconds from the write on. */
+  /** The TTL in milliseconds, counted from the write. */
   readonly ttlMs?: number | undefined;
   readonly expireTime?: Date | undefined;
-  /** When that expires which the write supersedes. */
+  /** Keeps the expiration time of the value that the write supersedes. */
   readonly keepExpiry?: boolean | undefined;
 }
 
@@ -105,29 +105,29 @@ export interface GetOptions extends ReadOptions, CallOptions {}
 export interface PutOptions extends Causality, Expiry, WriteOptions, CallOptions {}
 export interface DeleteOptions extends Causality, WriteOptions, CallOptions {}
 
-/** Exactly one of `ttlMs`, `expireTime` and `never`. */
+/** Options for a touch. Set exactly one of `ttlMs`, `expireTime` and `never`. */
 export interface TouchOptions extends WriteOptions, CallOptions {
-  /** Touch only what this covers. */
+  /** Touches only the versions that this context covers. */
   readonly context?: Context | undefined;
-  /** Milliseconds from now on. */
+  /** The new TTL in milliseconds, counted from now. */
   readonly ttlMs?: number | undefined;
   readonly expireTime?: Date | undefined;
-  /** The key does not expire. */
+  /** Removes the key's expiration time. */
   readonly never?: boolean | undefined;
 }
 
-/** The same for every item; `minContext` belongs to one key and is not among them. */
+/** Options for every item of a batch read. `minContext` is excluded because a context belongs to a single key. */
 export interface BatchGetOptions extends Omit<ReadOptions, 'minContext'>, CallOptions {}
-/** For items that do not say otherwise. Each item gets a request id of its own, made of the one given here if there is one. */
+/** Defaults for the items of a batch write. Each item gets its own request ID, derived from `requestId` if that is set. */
 export interface BatchWriteOptions extends WriteOptions, CallOptions {}
 
 export function keyBytes(key: Key): Uint8Array {
   if (typeof key === 'string') return Buffer.from(key);
   if (key instanceof Uint8Array) return key;
-  throw new ArgumentRefused('key.key', 'a key is a string or a Uint8Array');
+  throw new ArgumentRefused('key.key', 'must be a string or a Uint8Array');
 }
 
-/** `name`: a bucket, or a group in it. */
+/** `name` is a bucket or `bucket/group`. */
 export function wireKey(name: string, key: Key): WireKey {
   const { bucket, group } = placeOf(name);
   const bytes = keyBytes(key);
@@ -162,7 +162,7 @@ export function wireWriteOptions(options: WriteOptions, requestId: Uint8Array): 
       `DURABILITY_${options.durability ?? 'UNSPECIFIED'}`,
     ),
     requestId,
-    // Nobody but the caller knows whether it was sent before.
+    // The caller may have already sent a request with its own ID.
     retry: options.requestId === undefined ? undefined : true,
   };
 }
@@ -174,7 +174,7 @@ export function wireContext(context: Context | undefined): Uint8Array {
 export function wireCausality(options: Causality): PutRequest['causality'] {
   const { context, blind } = options;
   if (context !== undefined && blind !== undefined) {
-    throw new ArgumentRefused('causality', 'give a context or a blind mode, not both');
+    throw new ArgumentRefused('causality', 'set a context or a blind mode, not both');
   }
   if (context !== undefined) return { $case: 'context', value: context.bytes };
   if (blind !== undefined)
@@ -185,7 +185,7 @@ export function wireCausality(options: Causality): PutRequest['causality'] {
 export function wireExpiry(options: Expiry): PutRequest['expiry'] {
   const { ttlMs, expireTime, keepExpiry = false } = options;
   if (countDefined(ttlMs, expireTime) + Number(keepExpiry) > 1) {
-    throw new ArgumentRefused('expiry', 'give one of ttlMs, expireTime and keepExpiry');
+    throw new ArgumentRefused('expiry', 'set at most one of ttlMs, expireTime and keepExpiry');
   }
   if (ttlMs !== undefined) return { $case: 'ttl', value: wireDuration('ttl', ttlMs) };
   if (expireTime !== undefined)
@@ -196,7 +196,7 @@ export function wireExpiry(options: Expiry): PutRequest['expiry'] {
 export function wireTouchExpiry(options: TouchOptions): TouchRequest['expiry'] {
   const { ttlMs, expireTime, never = false } = options;
   if (countDefined(ttlMs, expireTime) + Number(never) !== 1) {
-    throw new ArgumentRefused('expiry', 'give exactly one of ttlMs, expireTime and never');
+    throw new ArgumentRefused('expiry', 'set exactly one of ttlMs, expireTime and never');
   }
   if (ttlMs !== undefined) return { $case: 'ttl', value: wireDuration('ttl', ttlMs) };
   if (expireTime !== undefined)
@@ -212,22 +212,22 @@ function wireStrength(options: {
 }): WireReadOptions['strength'] {
   const { consistency, replicas } = options;
   if (consistency !== undefined && replicas !== undefined) {
-    throw new ArgumentRefused('options.strength', 'give consistency or replicas, not both');
+    throw new ArgumentRefused('options.strength', 'set consistency or replicas, not both');
   }
   if (consistency !== undefined)
     return { $case: 'consistency', value: wireLevel('options.consistency', consistency) };
   if (replicas === undefined) return undefined;
-  // The encoder would send another number in its place.
+  // The encoder would silently convert an invalid number.
   if (!Number.isInteger(replicas) || replicas < 0 || replicas > 0xff_ff_ff_ff) {
-    throw new ArgumentRefused('options.replicas', `${replicas} is no number of replicas`);
+    throw new ArgumentRefused('options.replicas', `invalid number of replicas: ${replicas}`);
   }
   return { $case: 'replicas', value: replicas };
 }
 
-/** Milliseconds, with fractions, as a message. */
+/** Converts milliseconds, which may be fractional, to a Duration. */
 export function wireDuration(field: string, milliseconds: number): Duration {
   if (!Number.isFinite(milliseconds))
-    throw new ArgumentRefused(field, `${milliseconds} is no number of milliseconds`);
+    throw new ArgumentRefused(field, `invalid duration: ${milliseconds} ms`);
   const seconds = Math.trunc(milliseconds / 1000);
   return { seconds, nanos: Math.trunc((milliseconds - seconds * 1000) * 1e6) };
 }
@@ -239,14 +239,14 @@ function wireTimestamp(field: string, time: Date): Timestamp {
   return { seconds, nanos: (milliseconds - seconds * 1000) * 1e6 };
 }
 
-/** The encoder would send what it does not know as 0, and the server take that for the default. */
+/** Rejects unknown names. The encoder would send them as 0, which the server treats as the default. */
 function enumValue<Table extends Readonly<Record<string, number>>, Name extends keyof Table & string>(
   field: string,
   table: Table,
   name: Name,
 ): Table[Name] {
   const value = Object.hasOwn(table, name) ? table[name] : undefined;
-  if (value === undefined) throw new ArgumentRefused(field, `${name} does not exist`);
+  if (value === undefined) throw new ArgumentRefused(field, `unknown value ${name}`);
   return value;
 }
 

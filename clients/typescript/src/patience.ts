@@ -1,13 +1,11 @@
-/** How long, and how often, the caller of one operation lets it be tried. */
-
 import { ArgumentRefused } from './error.ts';
 import { cancelled, type Failure, type Sent, timedOut } from './failure.ts';
 import type { CallOptions } from './options.ts';
 
-/** The longest time for an operation: what fits a `grpc-timeout` in milliseconds. */
+/** The largest number of milliseconds that fits in a `grpc-timeout` header. */
 const TIMEOUT_MS_MAX = 99_999_999;
 
-/** The time of one operation, and its caller's signal, as one signal. */
+/** The deadline and attempt limit of one operation. Combines the deadline and the caller's signal into one signal. */
 export class Patience {
   readonly timeoutMs: number;
   readonly attempts: number;
@@ -22,10 +20,10 @@ export class Patience {
     this.timeoutMs = options.timeoutMs ?? defaults.timeoutMs;
     this.attempts = options.attempts ?? defaults.attempts;
     if (!(this.timeoutMs > 0 && this.timeoutMs <= TIMEOUT_MS_MAX)) {
-      throw new ArgumentRefused('timeoutMs', `must be more than 0 and at most ${TIMEOUT_MS_MAX}`);
+      throw new ArgumentRefused('timeoutMs', `must be greater than 0 and at most ${TIMEOUT_MS_MAX}`);
     }
     if (!(Number.isInteger(this.attempts) && this.attempts > 0)) {
-      throw new ArgumentRefused('attempts', 'must be a whole number from 1 on');
+      throw new ArgumentRefused('attempts', 'must be a positive integer');
     }
     this.#deadlineMs = performance.now() + this.timeoutMs;
     this.#timer = setTimeout(this.#onAbort, this.timeoutMs);
@@ -34,7 +32,7 @@ export class Patience {
     else this.#callerSignal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 
-  /** Aborted when time is over, or by the caller. */
+  /** Aborted at the deadline, or when the caller aborts. */
   get signal(): AbortSignal {
     return this.#controller.signal;
   }
@@ -43,7 +41,7 @@ export class Patience {
     return this.#deadlineMs - performance.now();
   }
 
-  /** Why the signal is aborted. */
+  /** Returns the failure that explains why the signal was aborted. */
   failure(sent: Sent): Failure {
     const signal = this.#callerSignal;
     return signal?.aborted === true ? cancelled(signal.reason, sent) : timedOut(this.timeoutMs, sent);

@@ -7,31 +7,31 @@ import type { Operation, OperationResult, PipelineRequest } from './gen/kindred/
 import { wireDuration } from './options.ts';
 import { deferred } from './waiting.ts';
 
-/** An operation as a lane sees it. */
+/** The part of an operation that the stream uses. */
 export interface LaneOperation {
   readonly op: NonNullable<Operation['op']>;
-  /** About how many bytes it takes in a message. */
+  /** The approximate encoded size in bytes. */
   readonly size: number;
-  /** Nobody waits for it any more. */
+  /** True once the operation has completed or was abandoned. */
   readonly isDone: boolean;
   readonly remainingMs: number;
-  /** It is being written: from now on a node may have it. */
+  /** Called when the operation is written to the stream. From then on, a node may have received it. */
   sent(): void;
   answered(result: OperationResult, endpoint: Endpoint): void;
   failed(failure: Failure, endpoint: Endpoint): void;
 }
 
-/** What a lane tells its pipeline. */
+/** Callbacks from a stream to its pipeline. */
 export interface LaneEvents {
-  /** The stream has ended. Its operations are told afterwards. */
+  /** Called when the stream has ended, before its pending operations fail. */
   readonly onEnd: () => void;
-  /** The server does not know the caller any more. Whether the caller has another token by now, for other streams. */
+  /** Called when the server rejects the stream's token. Returns true if the caller has a different token for a new stream. */
   readonly onUnknownCaller: () => boolean;
 }
 
 const UNAUTHENTICATED = 16;
 
-/** What a message holds at most. The server takes 1,000 operations and 4 MiB. */
+/** The limits of one message. The server accepts 1,000 operations and 4 MiB. */
 const OPERATIONS_MAX = 1000;
 const BYTES_MAX = 1024 * 1024;
 
@@ -51,7 +51,7 @@ export class Lane {
     this.#ended = this.#run(call, events);
   }
 
-  /** Sends an operation with the others of this turn of the event loop. */
+  /** Queues an operation, to be sent with the others from this event-loop iteration. */
   add(operation: LaneOperation): void {
     this.#queue.push(operation);
     if (this.#isWakePlanned) return;
@@ -62,12 +62,12 @@ export class Lane {
     });
   }
 
-  /** Whether the server has left operations without an answer, perhaps until nobody waited for it any more. */
+  /** True if any sent operation has no response, including operations that were abandoned. */
   get isUnanswered(): boolean {
     return this.#sent.size > 0;
   }
 
-  /** Ends the stream when what was added is sent. Resolves when the server has ended it too. */
+  /** Ends the stream after sending the queued operations. Resolves when the server has ended it too. */
   async end(): Promise<void> {
     this.#isEnding = true;
     this.#wakeWriter();
@@ -98,7 +98,7 @@ export class Lane {
     for (const operation of this.#queue) operation.failed(unsent, this.#endpoint);
   }
 
-  /** While one message is written the next one gathers. */
+  /** Yields messages. Operations accumulate for the next message while one is being written. */
   async *#messages(): AsyncGenerator<PipelineRequest, void, undefined> {
     for (;;) {
       const operations = this.#take();
@@ -108,7 +108,7 @@ export class Lane {
     }
   }
 
-  /** The next operations of the queue, as many as a message holds. */
+  /** Dequeues as many operations as fit in one message. */
   #take(): Operation[] {
     const operations: Operation[] = [];
     let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * The fast path: many operations in flight over one stream for each endpoint. What is asked for in one turn of the event
- * loop goes out as one message.
+ * A pipeline multiplexes operations over one stream per endpoint. The operations of one event-loop iteration are sent as one
+ * message.
  */
 
 import {
@@ -25,13 +25,12 @@ import type { Routing } from './routing.ts';
 import { Value, type ValueLike } from './value.ts';
 import { type Deferred, deferred, resolvedOrAborted } from './waiting.ts';
 
-/** How a pipeline behaves. */
+/** Options for a pipeline. */
 export interface PipelineOptions {
-  /** How many operations may be under way at once; those beyond it wait their turn. Default: 1,024. */
+  /** The maximum number of operations in flight. Additional operations are queued. Default: 1,024. */
   readonly inFlight?: number | undefined;
 }
 
-/** What a pipeline shares with its client. */
 export interface PipelineDependencies {
   readonly endpoints: Endpoints;
   readonly attempts: Attempts;
@@ -40,15 +39,15 @@ export interface PipelineDependencies {
 }
 
 const IN_FLIGHT_DEFAULT = 1024;
-/** How long to wait for nodes to end their streams. Those that have answered everything do so at once. */
+/** How long to wait for nodes to end their streams. A node with no pending operations ends its stream immediately. */
 const END_MS_MAX = 1000;
-/** The server refuses values above 1 MiB, and ends a stream whose message is above 4 MiB. */
+/** The server rejects values above 1 MiB, and ends the stream if a message exceeds 4 MiB. */
 const VALUE_BYTES_MAX = 3 * 1024 * 1024;
 
 /**
- * Many operations in flight. Every method returns a promise of the answer, and sends without waiting for earlier ones. A
- * producer that does not wait for answers waits for {@link Pipeline.ready} before each call, or it fills the memory. Close
- * the pipeline when done, or declare it with `await using`. It closes with its client, too.
+ * Runs many operations concurrently. Each method sends its request without waiting for earlier ones, and returns a promise of the
+ * result. If you don't await the results, await {@link Pipeline.ready} before each call to keep memory bounded. Close the pipeline
+ * when you are done, or declare it with `await using`. Closing the client also closes its pipelines.
  */
 export class Pipeline {
   readonly #endpoints: Endpoints;
@@ -57,11 +56,11 @@ export class Pipeline {
   readonly #routing: Routing | undefined;
   readonly #inFlightMax: number;
   readonly #lanes = new Map<Endpoint, Lane>();
-  /** Sent, queued in a lane, or waiting for another attempt. */
+  /** Operations that are sent, queued on a stream, or waiting to retry. */
   readonly #underWay = new Set<DispatchedOperation>();
-  /** Beyond what may be under way, in the order of the calls. */
+  /** Operations over the in-flight limit, in call order. */
   readonly #waiting = new Set<DispatchedOperation>();
-  /** Where the operations of this turn of the event loop go, so that they form one message. */
+  /** The endpoint for this event-loop iteration, so that its operations form one message. */
   #current: Endpoint | undefined;
   /** Cancels the streams. */
   readonly #cancelling = new AbortController();
@@ -78,19 +77,19 @@ export class Pipeline {
     this.#routing = dependencies.routing;
     this.#inFlightMax = options.inFlight ?? IN_FLIGHT_DEFAULT;
     if (!(Number.isInteger(this.#inFlightMax) && this.#inFlightMax > 0)) {
-      throw new RangeError('inFlight must be a whole number from 1 on');
+      throw new RangeError('inFlight must be a positive integer');
     }
     this.#endpoints.closing.addEventListener('abort', this.#onClientClosed, { once: true });
   }
 
-  /** Resolves when another operation would be sent at once. */
+  /** Resolves when the pipeline has room for another operation. */
   get ready(): Promise<void> {
     if (this.#underWay.size < this.#inFlightMax) return Promise.resolve();
     this.#slot ??= deferred();
     return this.#slot.promise;
   }
 
-  /** As `Client.get`. */
+  /** Reads a key, like `Client.get`. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
     const value = prepared(false, () => this.#requests.get(bucket, key, options));
     return this.#submit<GetResult>({ $case: 'get', value }, bucket, key, options, undefined, 0, (answer) =>
@@ -98,7 +97,7 @@ export class Pipeline {
     );
   }
 
-  /** As `Client.put`. */
+  /** Stores a value, like `Client.put`. */
   async put(bucket: string, key: Key, content: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
     const requestId = options.requestId ?? newRequestId();
     const value = prepared(true, () => this.#requests.put(bucket, key, content, options, requestId));
@@ -114,7 +113,7 @@ export class Pipeline {
     );
   }
 
-  /** As `Client.delete`. */
+  /** Deletes a key, like `Client.delete`. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     const requestId = options.requestId ?? newRequestId();
     const value = prepared(true, () => this.#requests.delete(bucket, key, options, requestId));
@@ -129,7 +128,7 @@ export class Pipeline {
     );
   }
 
-  /** As `Client.touch`. */
+  /** Changes a key's expiration time, like `Client.touch`. */
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
     const requestId = options.requestId ?? newRequestId();
     const value = prepared(true, () => this.#requests.touch(bucket, key, options, requestId));
@@ -144,7 +143,7 @@ export class Pipeline {
     );
   }
 
-  /** Waits for the answers of all operations, then ends the streams. No other operation can be begun. */
+  /** Waits for all operations to complete, then ends the streams. New operations fail. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#endpoints.closing.removeEventListener('abort', this.#onClientClosed);
@@ -155,7 +154,7 @@ export class Pipeline {
     const lanes = [...this.#lanes.values()];
     const ended = Promise.all(lanes.map((lane) => lane.end()));
     const { signal } = this.#cancelling;
-    // A node that does not answer may not end its stream either.
+    // An unresponsive node may never end its stream.
     if (!lanes.some(({ isUnanswered }) => isUnanswered)) await resolvedOrAborted(ended, signal, END_MS_MAX);
     this.#cancelling.abort();
     await ended;
@@ -165,7 +164,7 @@ export class Pipeline {
     return this.close();
   }
 
-  /** Lets direct routing know of the layout that an answer was made with. */
+  /** Reports the result's cluster map version to direct routing. */
   #seen<Answer extends GetResult | WriteResult>(bucket: string, answer: Answer): Answer {
     this.#routing?.seen(bucket, answer.report.topologyEpoch);
     return answer;
@@ -234,7 +233,7 @@ export class Pipeline {
     try {
       this.#laneTo(endpoint).add(operation);
     } catch (error) {
-      // Not at once: its end begins the next operation, which would fail within this call, and so on.
+      // Fail asynchronously. Completing an operation starts the next one, which would also fail here and recurse.
       queueMicrotask(() => operation.failed(failureOfCall(error, undefined, endpoint.address), endpoint));
     }
   }
@@ -251,7 +250,7 @@ export class Pipeline {
     return next;
   }
 
-  /** Throws AttemptFailed when there is no token. */
+  /** Returns the endpoint's stream, opening it if necessary. Throws AttemptFailed if the token function throws. */
   #laneTo(endpoint: Endpoint): Lane {
     const open = this.#lanes.get(endpoint);
     if (open !== undefined) return open;
@@ -264,7 +263,7 @@ export class Pipeline {
       onEnd: leave,
       onUnknownCaller: () => {
         if (!this.#hasOtherToken(token)) return false;
-        // Others take the next stream. This one ends when its operations are answered.
+        // Later operations use a new stream. This one ends after its pending responses arrive.
         leave();
         void lane.end();
         return true;
@@ -278,7 +277,7 @@ export class Pipeline {
     try {
       return this.#attempts.defaults.metadata()['authorization'] !== token;
     } catch {
-      // There is none, and so no other.
+      // The token function threw, so there is no new token.
       return false;
     }
   }
@@ -299,14 +298,16 @@ export class Pipeline {
   }
 }
 
-/** About how many bytes a value takes. One that no message can hold would end the stream, and with it all the others. */
+/**
+ * Returns the approximate size of a value. Rejects an oversized value, which would end the stream and fail its other operations.
+ */
 function sizeOf(value: Value): number {
   let bytes = value.data.length + value.contentType.length;
   for (const [name, text] of Object.entries(value.metadata)) bytes += name.length + text.length;
   if (bytes > VALUE_BYTES_MAX) {
     throw new ArgumentRefused(
       'value.data',
-      `${bytes} bytes; a pipeline takes at most ${VALUE_BYTES_MAX}`,
+      `${bytes} bytes exceeds the pipeline's limit of ${VALUE_BYTES_MAX}`,
       'TOO_LARGE',
     );
   }

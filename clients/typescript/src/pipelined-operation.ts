@@ -1,5 +1,3 @@
-/** One operation of a pipeline, from the call to the answer, over as many attempts as it takes. */
-
 import { MalformedAnswer } from './answer.ts';
 import { backoffMs } from './backoff.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -18,37 +16,36 @@ import type { LaneOperation } from './pipeline-lane.ts';
 import { itemAsSent } from './requests.ts';
 import { deferred } from './waiting.ts';
 
-/** An operation as the pipeline sees it. */
+/** The part of an operation that the pipeline uses. */
 export interface DispatchedOperation extends LaneOperation {
-  /** How often it was sent, or was about to be. */
+  /** The number of attempts, including those that failed before sending. */
   attempts: number;
-  /** Where it failed last. */
+  /** The endpoint of the last failed attempt. */
   readonly last: Endpoint | undefined;
-  /** Where to send it first, if that can be reached. */
+  /** Returns the endpoint to try first, if it is reachable. */
   readonly preferred: () => Endpoint | undefined;
-  /** Aborted when nobody waits for it any more. */
+  /** Aborted when the operation times out or is canceled. */
   readonly signal: AbortSignal;
   failed(failure: Failure, endpoint: Endpoint | undefined): void;
 }
 
-/** What an operation is made of. */
 export interface OperationFields<Answer> {
   readonly op: NonNullable<Operation['op']>;
   /** Undefined for reads. */
   readonly requestId: Uint8Array | undefined;
   readonly patience: Patience;
-  /** Where to send it first, if that can be reached. */
+  /** Returns the endpoint to try first, if it is reachable. */
   readonly preferred: () => Endpoint | undefined;
-  /** The answer in a result of this kind of operation. Undefined: it is of another kind. */
+  /** Converts the response. Returns undefined if the response is for a different kind of operation. */
   readonly read: (answer: OperationResult['result']) => Answer | undefined;
-  /** Bytes of the value. */
+  /** The size of the value in bytes. */
   readonly valueSize: number;
 }
 
-/** Ids, lengths, options, a context: what a message holds beside the value and the key, on the large side. */
+/** A generous estimate of an operation's size without its key and value: IDs, lengths, options and a context. */
 const OVERHEAD_BYTES = 512;
 
-/** One operation of a pipeline, from the call to the answer. */
+/** One operation in a pipeline, including its retries. */
 export class PipelinedOperation<Answer> implements DispatchedOperation {
   op: NonNullable<Operation['op']>;
   readonly size: number;
@@ -56,16 +53,16 @@ export class PipelinedOperation<Answer> implements DispatchedOperation {
   attempts = 0;
   last: Endpoint | undefined;
   isDone = false;
-  /** Called when it is time for another attempt. */
+  /** Called when the backoff has elapsed. */
   onRetry: () => void = () => undefined;
-  /** Called when it has succeeded or failed. */
+  /** Called when the operation has succeeded or failed. */
   onEnd: () => void = () => undefined;
   readonly #requestId: Uint8Array | undefined;
   readonly #patience: Patience;
   readonly #read: (answer: OperationResult['result']) => Answer | undefined;
   readonly #result = deferred<Answer>();
   #isUncertain = false;
-  /** Whether the attempt under way may have reached a node. */
+  /** True if the current attempt may have reached a node. */
   #isSent = false;
   #retryTimer: NodeJS.Timeout | undefined;
 
@@ -107,7 +104,10 @@ export class PipelinedOperation<Answer> implements DispatchedOperation {
     }
     try {
       const answer = this.#read(result.result);
-      if (answer === undefined) throw new MalformedAnswer(`${result.result?.$case} for ${this.op.$case}`);
+      if (answer === undefined)
+        throw new MalformedAnswer(
+          `unexpected ${result.result?.$case} result for a ${this.op.$case} operation`,
+        );
       this.#result.resolve(answer);
       this.#end();
     } catch (error) {

@@ -1,5 +1,3 @@
-/** The messages of operations, made of what callers give and what the client adds: its defaults, and request ids. */
-
 import { randomFillSync } from 'node:crypto';
 import type { Progress } from './attempts.ts';
 import type { Mutation } from './batch.ts';
@@ -37,12 +35,13 @@ import {
 } from './options.ts';
 import { Value, type ValueLike } from './value.ts';
 
-/** Makes requests. Every method throws ArgumentRefused for arguments that no server has to see. */
+/**
+ * Builds requests from the caller's arguments and the client's defaults. Every method throws ArgumentRefused for invalid arguments.
+ */
 export class Requests {
   readonly #read: ReadOptions;
   readonly #write: WriteOptions;
 
-  /** `read` and `write` hold for requests that do not say otherwise. */
   constructor(read: ReadOptions, write: WriteOptions) {
     this.#read = read;
     this.#write = write;
@@ -130,7 +129,7 @@ export class Requests {
     return { key: wireKey(bucket, key), requestId, options: this.wireReadOptions(options) };
   }
 
-  /** One write of a batch: its own options, then those of the batch, then those of the client. */
+  /** Builds one write of a batch. The item's options override the batch's, which override the client's. */
   mutation(mutation: Mutation, batch: WriteOptions, requestId: Uint8Array): NonNullable<WireMutation['op']> {
     const { bucket, key } = mutation;
     const options = { ...mutation, ...withDefaults(batch, mutation) };
@@ -143,7 +142,7 @@ export class Requests {
     return wireReadOptions(withDefaults(this.#read, options));
   }
 
-  /** Of a scan: all keys are read at one level, so that defaults for single keys do not count. */
+  /** Builds the read options of a scan. Only the default level applies, because the other defaults are meant for single keys. */
   scanOptions(options: ReadOptions): WireReadOptions {
     const { consistency, replicas } = withDefaults(this.#read, options);
     return wireReadOptions({ ...options, consistency, replicas, minContext: undefined, fallback: undefined });
@@ -154,7 +153,10 @@ export class Requests {
   }
 }
 
-/** The request as it is sent now. A repetition says so: a server that has forgotten the first one must not take it for new. */
+/**
+ * Flags the request as a retry if an earlier attempt may have been applied. A server that has forgotten that attempt must not treat
+ * the request as new.
+ */
 export function asSent<Request extends { readonly options?: WireWriteOptions | undefined }>(
   request: Request,
   { isUncertain }: Pick<Progress, 'isUncertain'>,
@@ -165,7 +167,7 @@ export function asSent<Request extends { readonly options?: WireWriteOptions | u
     : request;
 }
 
-/** The same for an item of a batch or a pipeline. */
+/** Applies {@link asSent} to an item of a batch or pipeline. */
 export function itemAsSent<Item extends { readonly value: Parameters<typeof asSent>[0] }>(
   item: Item,
   progress: Pick<Progress, 'isUncertain'>,
@@ -174,12 +176,12 @@ export function itemAsSent<Item extends { readonly value: Parameters<typeof asSe
 }
 
 /**
- * The request id of one item of a batch, as the server itself makes it of the batch's: the item's place, exclusive-or the last
- * four bytes. So a batch that is given an id again counts once, item by item, even if it is then sent in parts.
+ * Derives an item's request ID as the server does, by XORing the item's position into the last four bytes of the batch's ID. If a
+ * batch is retried with the same ID, each item is therefore applied once, even if the batch is sent in parts.
  */
 export function itemRequestId(batchId: Uint8Array, place: number): Uint8Array {
   const id = new Uint8Array(batchId);
-  // An id of another length is the server's to refuse.
+  // Let the server reject an ID of the wrong length.
   if (id.length !== REQUEST_ID_BYTES) return id;
   const last = new DataView(id.buffer, REQUEST_ID_BYTES - 4);
   last.setUint32(0, last.getUint32(0) ^ place);
@@ -188,12 +190,11 @@ export function itemRequestId(batchId: Uint8Array, place: number): Uint8Array {
 
 const REQUEST_ID_BYTES = 16;
 
-/** 16 random bytes. */
 export function newRequestId(): Uint8Array {
   return randomFillSync(new Uint8Array(REQUEST_ID_BYTES));
 }
 
-/** What is left out, or undefined, is as the defaults say. A level of the call also replaces a number of the defaults. */
+/** Fills in omitted or undefined options. Setting either `consistency` or `replicas` overrides both defaults. */
 function withDefaults<Options extends ReadOptions | WriteOptions>(
   defaults: Options,
   options: Options,

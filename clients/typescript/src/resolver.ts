@@ -1,24 +1,22 @@
-/** Resolvers: what becomes of versions that raced. */
-
 import { Value, type ValueLike } from './value.ts';
 import { compareWritten, type Version } from './version.ts';
 
 /**
- * Makes one value of versions that raced, or `undefined` when the key is to be absent. It gets at least one version, and
- * deletions as well as values. Several clients may resolve the same versions, in another order or in parts, so it should be
- * commutative, associative and idempotent: `checkResolver` of `kindred-db-client/testing` finds out.
+ * Merges siblings into one value, or returns `undefined` to delete the key. It receives at least one version, and versions can be
+ * deletions. Several clients may resolve the same siblings in different orders and combinations, so a resolver should be
+ * commutative, associative and idempotent. Use `checkResolver` from `kindred-db-client/testing` to verify that.
  */
 export type Resolver = (versions: readonly Version[]) => ValueLike | undefined;
 
-/** Keeps the version that was written last, be it a deletion; what raced with it is lost. Ties go to the greater dot. */
+/** Keeps the latest version, even if it is a deletion, and discards the others. The greater dot wins a tie. */
 export const lastWriter: Resolver = (versions) => {
   const last = versions.reduce((a, b) => (compareWritten(a, b) < 0 ? b : a));
   return last.kind === 'value' ? last.value : undefined;
 };
 
 /**
- * The union of JSON arrays, as a sorted array without repetitions; deletions count as empty. Items are the same if their
- * JSON is. An item that one writer has taken out comes back if another, who had not seen that, kept it.
+ * Merges JSON arrays into a sorted array without duplicates. Deletions count as empty arrays, and items are compared by their JSON.
+ * An item that one writer removed reappears if a concurrent writer kept it.
  */
 export const jsonSetUnion: Resolver = (versions) => {
   const items = new Map<string, unknown>();

@@ -1,4 +1,4 @@
-/** A stream of the server that goes on where it broke off, through another node if there is one. */
+/** A server stream that resumes after an interruption, on another node if possible. */
 
 import type { Attempts, StubCall } from './attempts.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
@@ -22,23 +22,24 @@ import { reconnecting } from './reconnect.ts';
 import type { Requests } from './requests.ts';
 import { startTimer } from './waiting.ts';
 
-/** What a stream needs of its client. */
 export interface StreamCalls {
   readonly endpoints: Endpoints;
   readonly attempts: Attempts;
   readonly requests: Requests;
 }
 
-/** How a stream ends that nobody leaves. */
+/** Options for a scan or watch. */
 export interface StreamOptions extends Pick<CallOptions, 'signal'> {
-  /** For how many milliseconds to try when the stream breaks off, until a message comes again. Default: that of the client. */
+  /**
+   * How many milliseconds to keep trying to resume an interrupted stream, until a message arrives. Default: the client's timeout.
+   */
   readonly timeoutMs?: number | undefined;
 }
 
 /**
- * The messages of one call after another. `open` makes a call that goes on behind the last message. Leaving the loop ends the call. Throws
- * KindredError when the signal is aborted, for a failure that would come again, and when no message has come for `timeoutMs` since the stream
- * broke off.
+ * Yields the messages of successive calls. `open` must start a call that resumes after the last message. Leaving the loop ends the
+ * call. Throws KindredError if the signal is aborted, if a failure is permanent, or if no message arrives within `timeoutMs` of an
+ * interruption.
  */
 export async function* resumedStream<Message>(
   { endpoints, attempts }: StreamCalls,
@@ -90,7 +91,7 @@ export async function* resumedStream<Message>(
   }
 }
 
-/** By the caller's signal, or with the client. */
+/** Returns the failure for a stream that was stopped by the caller's signal or by closing the client. */
 export function stopped({ isClosed }: Endpoints, signal: AbortSignal, sent: Sent): Failure {
   return isClosed ? alreadyClosed('the client') : cancelled(signal.reason, sent);
 }

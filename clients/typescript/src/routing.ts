@@ -1,6 +1,6 @@
 /**
- * Direct routing: the client knows which nodes hold a key, and sends it to one of them, which saves the hop through a node
- * that does not. It is only ever a hint: any node serves any key.
+ * Direct routing sends each request straight to a replica of its key, which saves a network hop. It is only an optimization,
+ * because any node can serve any key.
  */
 
 import xxhash from 'xxhash-wasm';
@@ -10,22 +10,22 @@ import type { GetPlacementResponse } from './gen/kindred/v1/topology.ts';
 import { bucketOf, placingPartOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
 
-/** Where a key lives, as the client computes it. */
+/** The placement of a key, as computed by the client. */
 export interface KeyPlacement {
-  /** Its place on the ring: 16 lower-case hexadecimal digits. */
+  /** The key's position on the ring, as 16 lowercase hexadecimal digits. */
   readonly token: string;
-  /** The ids of the nodes that hold it, best first. */
+  /** The IDs of the key's replicas, in order of preference. */
   readonly homes: readonly string[];
 }
 
 /** xxh64 of bytes, seed 0. */
 type Hash64 = (bytes: Uint8Array) => bigint;
 
-/** The one way from a key to a token that this client knows, as the topology names it. */
+/** The only hash function that this client supports, by its name in the placement response. */
 const HASH = 'xxh64';
 const REFRESH_MS_MIN = 1000;
 
-/** The homes of the keys of one bucket. */
+/** Maps the keys of one bucket to their replicas. */
 export class PlacementTable {
   readonly topologyEpoch: number;
   readonly #response: GetPlacementResponse;
@@ -37,7 +37,7 @@ export class PlacementTable {
     this.#hash64 = hash64;
   }
 
-  /** Undefined when the cluster places keys in a way that this client does not know. */
+  /** Returns undefined if this client doesn't support the cluster's placement scheme. */
   static async of(response: GetPlacementResponse): Promise<PlacementTable | undefined> {
     const { hash, partitionBits, replication, homes, nodes } = response;
     const isComplete =
@@ -53,13 +53,12 @@ export class PlacementTable {
     return this.#response.nodes.map(({ address }) => address);
   }
 
-  /** Where a key lives. */
   place(bucket: string, key: Key): KeyPlacement {
     const token = this.#token(bucket, key);
     return { token: tokenText(token), homes: this.#homes(token).map((index) => this.#node(index).id) };
   }
 
-  /** The addresses of the nodes that hold a key, best first. */
+  /** Returns the addresses of a key's replicas, in order of preference. */
   addresses(bucket: string, key: Key): readonly string[] {
     return this.#homes(this.#token(bucket, key)).map((index) => this.#node(index).address);
   }
@@ -79,7 +78,7 @@ export class PlacementTable {
   }
 }
 
-/** The tables of the buckets that are used, fetched when needed and again when the layout has changed. */
+/** Caches placement tables by bucket. A table is fetched on first use and refreshed when the cluster map changes. */
 export class Routing {
   readonly #endpoints: Endpoints;
   readonly #attempts: Attempts;
@@ -90,7 +89,10 @@ export class Routing {
     this.#attempts = attempts;
   }
 
-  /** An endpoint that holds the key, connected or soon to be. Undefined: none is known yet, or none can be reached. */
+  /**
+   * Returns a replica of the key that is connected or connecting. Returns undefined if there is no table yet, or no replica is
+   * reachable.
+   */
   preferred(bucket: string, key: Key): Endpoint | undefined {
     const known = this.#bucket(bucket);
     if (known.table === undefined) {
@@ -105,22 +107,22 @@ export class Routing {
     return undefined;
   }
 
-  /** Tells of the layout that a node answered with. */
+  /** Refreshes the bucket's table if a response reports a different cluster map version. */
   seen(bucket: string, topologyEpoch: number): void {
     const known = this.#buckets.get(bucketOf(bucket));
     if (known?.table !== undefined && known.table.topologyEpoch !== topologyEpoch) this.#refresh(known);
   }
 
-  /** Where a key lives; fetches the table if there is none. Throws KindredError, or Error for an unknown hash. */
+  /** Returns a key's placement, fetching the table if necessary. Throws KindredError, or Error for an unknown hash function. */
   async place(bucket: string, key: Key): Promise<KeyPlacement> {
     const known = this.#bucket(bucket);
     if (known.table === undefined) await this.#fetch(known);
     if (known.table === undefined)
-      throw new Error('the cluster places keys in a way that this client does not know');
+      throw new Error("this client does not support the cluster's placement scheme");
     return known.table.place(bucket, key);
   }
 
-  /** Of the bucket of a key, whatever its group. */
+  /** Returns the cache entry for a bucket, ignoring any group in `name`. */
   #bucket(name: string): BucketTable {
     const bucket = bucketOf(name);
     let known = this.#buckets.get(bucket);
@@ -131,7 +133,7 @@ export class Routing {
     return known;
   }
 
-  /** Fetches the table in the background, not too often. Without it operations take turns as ever. */
+  /** Fetches the table in the background, with a rate limit. Without a table, operations use round-robin. */
   #refresh(known: BucketTable): void {
     if (performance.now() - known.fetchedMs < REFRESH_MS_MIN) return;
     this.#fetch(known).catch(() => {
@@ -160,26 +162,25 @@ interface BucketTable {
   readonly bucket: string;
   table: PlacementTable | undefined;
   fetching: Promise<void> | undefined;
-  /** When it was asked for last. */
+  /** When the table was last requested. */
   fetchedMs: number;
 }
 
-/** The token of a key: xxh64 of the part of its name that places it. */
+/** Returns a key's ring token, the xxh64 hash of the part of its storage key that determines placement. */
 export function tokenOf(hash64: Hash64, bucket: string, key: Key): bigint {
   return hash64(placingPartOf(bucket, keyBytes(key)));
 }
 
-/** Sixteen hexadecimal digits. */
 export function tokenText(token: bigint): string {
   return token.toString(16).padStart(16, '0');
 }
 
-/** The top `bits` bits of a token. */
+/** Returns the top `bits` bits of a token. */
 export function partitionOf(token: bigint, bits: number): number {
   return Number(token >> BigInt(64 - bits));
 }
 
-/** Loads xxh64. It is WebAssembly, compiled once and only where it is used. */
+/** Loads xxh64. The WebAssembly module is compiled once, on first use. */
 export async function loadHash64(): Promise<Hash64> {
   loaded ??= xxhash();
   const { h64Raw } = await loaded;

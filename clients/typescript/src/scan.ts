@@ -1,5 +1,3 @@
-/** Finding the keys of a bucket, a group or a range. */
-
 import { ArgumentRefused } from './error.ts';
 import { prepared } from './failure.ts';
 import {
@@ -20,40 +18,40 @@ import {
 import type { ConflictMode, ReadOptions } from './options.ts';
 import { resumedStream, type StreamCalls, type StreamOptions } from './resumed-stream.ts';
 
-/** Which keys to count, and how to read them. */
+/** Options for a count: the key range and the consistency level. */
 export interface CountOptions
   extends KeyRange,
     StreamOptions,
     Pick<ReadOptions, 'consistency' | 'replicas'> {}
 
-/** Which keys to find, and how to read them. */
+/** Options for a scan. */
 export interface ScanOptions extends CountOptions {
-  /** End after so many keys. */
+  /** The maximum number of keys to return. */
   readonly limit?: number | undefined;
-  /** The last key first. Only in a group: other keys come in no useful order. */
+  /** Returns keys in descending order. Requires a group, because other keys have no useful order. */
   readonly reverse?: boolean | undefined;
-  /** Go on where another scan of the same keys ended: its {@link Scan.resumeToken}. */
+  /** The {@link Scan.resumeToken} of an earlier scan of the same keys, from which to resume. */
   readonly resumeToken?: string | undefined;
 }
 
-/** The same for a scan that yields values. */
+/** Options for a scan that yields values. */
 export interface ScanValuesOptions extends ScanOptions {
   readonly onConflict?: Exclude<ConflictMode, 'FAIL'> | undefined;
-  /** Leaves the data of values out. */
+  /** Omits the data of values from the results. */
   readonly omitData?: boolean | undefined;
 }
 
-/** How far a scan is, with the parts of it before the token that it went on from. */
+/** The progress of a scan, including the progress made before it was resumed. */
 export interface ScanProgress {
-  /** How much of the bucket is done, from 0 to 1. */
+  /** The fraction of the bucket that has been scanned, from 0 to 1. */
   readonly fraction: number;
-  /** How many keys were found. */
+  /** The number of keys found. */
   readonly rows: number;
-  /** The bytes of these keys, and of their values if the scan yields them. */
+  /** The total size of those keys, plus their values if the scan yields values. */
   readonly bytes: number;
 }
 
-/** A key that was found, with what it holds. */
+/** A key that a scan returned, with its state. */
 export class FoundValue extends FoundKey {
   readonly state: KeyState;
 
@@ -64,8 +62,8 @@ export class FoundValue extends FoundKey {
 }
 
 /**
- * Keys, each once, to be taken with `for await`: those of a group in the order of their bytes, others in no useful order. Nothing is read while
- * the loop does not ask for more. Another loop goes on from {@link resumeToken}. Throws KindredError.
+ * A scan, to be consumed with `for await`. It yields each key once: in byte order for a group, and otherwise in no useful order. It
+ * reads only as fast as the loop consumes keys. A second loop resumes from {@link resumeToken}. Throws KindredError.
  */
 export class Scan<Row> implements AsyncIterable<Row> {
   readonly #calls: StreamCalls;
@@ -90,14 +88,14 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 
   /**
-   * Goes on behind the keys that the loop is done with, in another scan and through any node. Some of them may come again, because the server
-   * sends a token for many keys; after the last key of a scan with a `limit`, none does.
+   * A token that resumes the scan on any node, after the keys that the loop has finished. Some keys may be repeated, because the
+   * server sends one token for many keys. No key is repeated if the scan stopped at its `limit`.
    */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);
   }
 
-  /** Whether all keys were found. */
+  /** True once the scan has returned every key. */
   get isDone(): boolean {
     return this.#isDone;
   }
@@ -149,7 +147,7 @@ function requestOf(
   const { limit, reverse = false, resumeToken } = options;
   return prepared(false, () => {
     if (limit !== undefined && !(Number.isSafeInteger(limit) && limit > 0))
-      throw new ArgumentRefused('limit', 'must be a whole number from 1 on');
+      throw new ArgumentRefused('limit', 'must be a positive integer');
     return {
       range: wireRange(bucket, options),
       content,

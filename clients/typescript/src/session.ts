@@ -1,6 +1,6 @@
 /**
- * Sessions: a memory of what was seen of each key, so that reads see the session's own writes and never go back, at any
- * level and through any node.
+ * A session remembers the latest context of each key, to provide read-your-writes and monotonic reads at any consistency level and
+ * on any node.
  */
 
 import type { GetResult, TouchResult, WriteResult } from './answer.ts';
@@ -24,40 +24,38 @@ import type { UpdateFunction, UpdateOptions, UpdateResult } from './update.ts';
 import type { ValueLike } from './value.ts';
 import { resolvedOrAborted } from './waiting.ts';
 
-/** How a session behaves. */
+/** Options for a session. */
 export interface SessionOptions {
   /**
-   * How many keys it remembers. The one used longest ago is forgotten first; then its next read may be older than the last,
-   * and its next write is one without a context. Default: 10,000.
+   * The maximum number of keys to remember. The least recently used key is evicted first. After that, a read of the key may return
+   * an older state, and a write has no context. Default: 10,000.
    */
   readonly keysMax?: number | undefined;
 }
 
-/** What a session needs of a client. */
 export type SessionClient = Pick<Client, 'get' | 'put' | 'delete' | 'touch' | 'update'>;
 
-/** What the client's own operations do with a key, except that the session knows the context. */
+/** The options of a session's operations match the client's, except that the session supplies the context. */
 export interface SessionGetOptions extends Omit<GetOptions, 'minContext'> {}
 export interface SessionPutOptions extends Expiry, WriteOptions, CallOptions {}
 export interface SessionDeleteOptions extends WriteOptions, CallOptions {}
 export interface SessionTouchOptions extends Omit<TouchOptions, 'context'> {}
 
-/** What all of them have in common. */
 type SessionCallOptions = CallOptions & Pick<WriteOptions, 'requestId'>;
 
 const KEYS_MAX_DEFAULT = 10_000;
 
 /**
- * The operations of a client, with a memory. Operations on one key go one after the other, in the order of the calls. A
- * write supersedes what the session last saw of its key; of a key that it has not seen, what the bucket says.
+ * Runs operations with the latest context of each key. Operations on the same key run one at a time, in call order. A write
+ * supersedes the versions that the session last saw. If the session hasn't seen the key, the bucket's blind write setting applies.
  */
 export class Session {
   readonly #client: SessionClient;
   readonly #keysMax: number;
   readonly #defaults: Pick<AttemptDefaults, 'timeoutMs' | 'attempts'>;
-  /** In the order of use, the latest last. */
+  /** Ordered from least to most recently used. */
   readonly #contexts = new Map<string, Context>();
-  /** The last operation on each key that has one under way. Never rejects. */
+  /** The last pending operation of each key. These promises never reject. */
   readonly #tails = new Map<string, Promise<void>>();
 
   /** Use `Client.session`. */
@@ -71,35 +69,35 @@ export class Session {
     this.#keysMax = options.keysMax ?? KEYS_MAX_DEFAULT;
   }
 
-  /** Reads a key: never less than the session has seen of it. */
+  /** Reads a key. The result is at least as recent as the state that the session has seen. */
   get(bucket: string, key: Key, options: SessionGetOptions = {}): Promise<GetResult> {
     return this.#inTurn(bucket, key, false, options, (call, minContext) =>
       this.#client.get(bucket, key, { ...call, minContext }),
     );
   }
 
-  /** Stores a value in place of what the session has seen. */
+  /** Stores a value that supersedes the versions that the session has seen. */
   put(bucket: string, key: Key, value: ValueLike, options: SessionPutOptions = {}): Promise<WriteResult> {
     return this.#inTurn(bucket, key, true, options, (call, context) =>
       this.#client.put(bucket, key, value, { ...call, context }),
     );
   }
 
-  /** Deletes what the session has seen. */
+  /** Deletes the versions that the session has seen. */
   delete(bucket: string, key: Key, options: SessionDeleteOptions = {}): Promise<WriteResult> {
     return this.#inTurn(bucket, key, true, options, (call, context) =>
       this.#client.delete(bucket, key, { ...call, context }),
     );
   }
 
-  /** Changes when that expires which the session has seen. */
+  /** Changes the expiration time of the versions that the session has seen. */
   touch(bucket: string, key: Key, options: SessionTouchOptions): Promise<TouchResult> {
     return this.#inTurn(bucket, key, true, options, (call, context) =>
       this.#client.touch(bucket, key, { ...call, context }),
     );
   }
 
-  /** As `Client.update`, on no less than the session has seen. */
+  /** Works like `Client.update`, starting from a state at least as recent as the session has seen. */
   update(
     bucket: string,
     key: Key,
@@ -111,7 +109,7 @@ export class Session {
     );
   }
 
-  /** Waits for its turn on the key, then runs `operation` with what is remembered, and remembers the answer. */
+  /** Waits for earlier operations on the key, runs `operation` with the saved context, and saves the new context. */
   async #inTurn<Options extends SessionCallOptions, Answer extends { readonly context: Context }>(
     bucket: string,
     key: Key,
@@ -128,12 +126,12 @@ export class Session {
         this.#remember(name, answer.context);
         return answer;
       } catch (error) {
-        // It tells what was seen, and a write of the session's may be part of that.
+        // The error's context covers the versions that were read, which may include this session's write.
         if (error instanceof ConflictError) this.#remember(name, error.context);
         throw error;
       }
     })();
-    // An operation that gave up waiting is over before those that it waited for.
+    // Also wait for `before`, because an operation that times out in the queue ends before its predecessors.
     const tail = Promise.allSettled([before, turn]).then(() => {
       if (this.#tails.get(name) === tail) this.#tails.delete(name);
     });
@@ -141,7 +139,7 @@ export class Session {
     return turn;
   }
 
-  /** Waits for those before it in line. Answers how many milliseconds the operation has left; throws KindredError if none. */
+  /** Waits for earlier operations and returns the remaining milliseconds. Throws KindredError on timeout or cancellation. */
   async #wait(before: Promise<void>, isWrite: boolean, options: SessionCallOptions): Promise<number> {
     using patience = prepared(isWrite, () => new Patience(options, this.#defaults));
     await resolvedOrAborted(before, patience.signal);

@@ -1,7 +1,6 @@
 /**
- * For tests of code that uses the client: finds out whether a resolver is commutative, associative and idempotent. Several
- * clients may resolve the same versions at once, in another order or in parts; only then do they all come to the same value.
- * Needs `fast-check`.
+ * Test utilities that check whether a resolver is commutative, associative and idempotent. Clients may resolve the same siblings
+ * concurrently, in different orders and combinations, and they converge only if these laws hold. Requires `fast-check`.
  */
 
 import fc from 'fast-check';
@@ -9,41 +8,41 @@ import type { Resolver } from './resolver.ts';
 import { Value, type ValueLike } from './value.ts';
 import { compareWritten, type Version } from './version.ts';
 
-/** What a resolver has to keep to. */
+/** A law that a resolver must satisfy. */
 export type ResolverLaw =
-  /** It returns something for all versions. */
+  /** The resolver never throws. */
   | 'total'
   /** The order of the versions does not matter. */
   | 'commutative'
-  /** Resolving some first, and the rest with the result, is the same as resolving all at once. */
+  /** Resolving some versions first, then the result with the rest, equals resolving them all at once. */
   | 'associative'
-  /** A value that is there twice counts once. */
+  /** A duplicate value doesn't change the result. */
   | 'idempotent';
 
-/** What a check is made with. */
+/** Options for a resolver check. */
 export interface ResolverCheckOptions {
-  /** How many cases are tried for each law. Default: 300. */
+  /** The number of cases to try for each law. Default: 300. */
   readonly runs?: number | undefined;
-  /** Repeats the cases of a check that failed. Default: new ones each time. */
+  /** The seed of a failed check, to reproduce it. Default: a random seed. */
   readonly seed?: number | undefined;
-  /** Whether two results are the same. Default: equal bytes, content type and metadata. */
+  /** Compares two results. Default: equal bytes, content type and metadata. */
   readonly equals?: ((a: Value, b: Value) => boolean) | undefined;
 }
 
-/** A case, as small as could be found, in which the law does not hold. */
+/** The smallest case found that violates a law. */
 export interface ResolverCounterexample {
   readonly law: ResolverLaw;
   readonly versions: readonly Version[];
-  /** The two results that differ; undefined stands for an absent key. Empty for `total`. */
+  /** The two results that differ, where undefined means an absent key. Empty for `total`. */
   readonly results: readonly (Value | undefined)[];
-  /** What was thrown, for `total`. */
+  /** The error that the resolver threw, for `total`. */
   readonly thrown: unknown;
   readonly seed: number;
-  /** All of it in a few lines for people. */
+  /** A human-readable summary. */
   readonly message: string;
 }
 
-/** What a check found. */
+/** The result of a resolver check. */
 export type ResolverCheck =
   | { readonly kind: 'passed'; readonly runs: number }
   | ({ readonly kind: 'failed' } & ResolverCounterexample);
@@ -51,7 +50,7 @@ export type ResolverCheck =
 const RUNS_DEFAULT = 300;
 
 /**
- * Tries a resolver with versions that hold generated values, or some of these examples, and deletions among them.
+ * Checks a resolver against versions that hold generated or example values, mixed with deletions.
  *
  *     const check = checkResolver(jsonSetUnion, fc.array(fc.string()).map((items) => Value.json(items)));
  *     assert.equal(check.kind, 'passed', check.message);
@@ -70,7 +69,7 @@ export function checkResolver(
   return { kind: 'passed', runs: runs * laws.length };
 }
 
-/** Throws an Error with the counterexample if a resolver does not keep to the laws. */
+/** Throws an Error with the counterexample if a resolver violates a law. */
 export function assertResolver(...args: Parameters<typeof checkResolver>): void {
   const found = checkResolver(...args);
   if (found.kind === 'failed') throw new Error(found.message, { cause: found.thrown });
@@ -107,12 +106,12 @@ const laws: readonly Law[] = [
   },
   {
     law: 'idempotent',
-    // The same value twice under two names: what two clients wrote that resolved the same versions.
+    // Two clients that resolve the same siblings write the same value under different dots.
     sides: (resolve, [a, b]) => [resolve([a]), resolve([a, a]), resolve([a, { ...a, dot: b.dot }])],
   },
 ];
 
-/** The version that a client writes after it has resolved others: later than they, so the latest stands for its time. */
+/** Returns the version that a client would write after resolving two others. It takes the dot and timestamp of the later one. */
 function resolvedVersion(resolve: Resolve, versions: readonly [Version, Version]): Version {
   const value = resolve(versions);
   const [a, b] = versions;
@@ -121,7 +120,7 @@ function resolvedVersion(resolve: Resolve, versions: readonly [Version, Version]
   return value === undefined ? { kind: 'deleted', ...written } : { kind: 'value', value, ...written };
 }
 
-/** Three versions with names of their own; many were written at the same time, and some are deletions. */
+/** Generates three versions with distinct dots. Many share a timestamp, and some are deletions. */
 function versionsOf(values: fc.Arbitrary<ValueLike>): fc.Arbitrary<Three> {
   const contents = fc.option(values.map(Value.of), { nil: undefined, freq: 4 });
   const one = fc.record({
@@ -201,7 +200,9 @@ function text(
       `  ${version.kind === 'value' ? valueText(version.value) : 'deleted'}, written at ${version.writtenAtMicros} us by ${version.dot.replica}`,
   );
   const outcome =
-    results.length === 0 ? '' : `\n  give ${results.map(valueText).join(' or ')}, and should give one result`;
+    results.length === 0
+      ? ''
+      : `\n  resolve to ${results.map(valueText).join(' or ')}, but should have one result`;
   return `the resolver is not ${law} (seed ${seed}):\n${lines.join('\n')}${outcome}`;
 }
 

@@ -1,5 +1,3 @@
-/** The nodes of the cluster, as one of them sees it. */
-
 import type { Attempts, StubCall } from './attempts.ts';
 import { backoffMs } from './backoff.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
@@ -18,29 +16,29 @@ import { NodeState as WireNodeState, type Topology as WireTopology } from './gen
 import { stopped } from './resumed-stream.ts';
 import { pause } from './waiting.ts';
 
-/** Whether a node answers: UP, silent for longer than usual, or silent for so long that it counts as down. */
+/** A node's state according to the failure detector. A SUSPECT node has missed heartbeats, and a FAILED node is considered down. */
 export type NodeState = 'UP' | 'SUSPECT' | 'FAILED';
 
 /** One node of the cluster. */
 export interface Node {
   readonly id: string;
-  /** Where clients reach it: `host:port`. */
+  /** The node's client address, as `host:port`. */
   readonly address: string;
   readonly datacenter: string;
   readonly zone: string;
   readonly state: NodeState;
-  /** The share of all keys of which it holds a replica: 0 to 1. All nodes together: N. */
+  /** The fraction of all keys that the node stores, from 0 to 1. The fractions of all nodes add up to N. */
   readonly ownedFraction: number;
-  /** The release it runs. Empty: not known yet. */
+  /** The node's Kindred release. Empty if not yet known. */
   readonly version: string;
 }
 
-/** The cluster at a moment. */
+/** One node's view of the cluster. */
 export interface Topology {
   readonly clusterId: string;
-  /** The version of the layout: which node owns what. */
+  /** The version of the cluster map, which assigns partitions to nodes. */
   readonly epoch: number;
-  /** Sorted by id. */
+  /** Sorted by ID. */
   readonly nodes: readonly Node[];
 }
 
@@ -63,8 +61,8 @@ export function topologyOf(topology: WireTopology | undefined): Topology {
 }
 
 /**
- * The cluster now, and again whenever it changes. A watch that breaks goes on through another endpoint. Ends when the caller
- * leaves the loop; throws KindredError when the signal is aborted or the client is closed, or after `attemptsMax` failures in a row.
+ * Yields the current topology and every change, and resumes on another endpoint after an interruption. Throws KindredError if the
+ * signal is aborted, the client is closed, or `attemptsMax` consecutive calls fail.
  */
 export async function* watchTopology(
   endpoints: Endpoints,

@@ -1,10 +1,9 @@
 /**
- * Read, resolve, change, write with the context, and resolve again if the write raced: the loop of a client that never
- * loses a write.
+ * The read-modify-write loop: read, resolve, change, write with the context, and resolve again if another write was concurrent.
  *
- * Updates of one key that race each other hand the work on. An update whose version is still stored merges what is there; an
- * update returns as soon as another writer has seen its version, because that writer has merged it. So some update always finishes,
- * and the last one leaves one version.
+ * Concurrent updates of one key cooperate. An update whose version is still stored merges the siblings. An update returns as soon
+ * as another writer has seen its version, because that writer has merged it. So some update always finishes, and the last one
+ * leaves a single version.
  */
 
 import type { GetResult, WriteResult } from './answer.ts';
@@ -25,50 +24,50 @@ import { Value, type ValueLike } from './value.ts';
 import type { Dot, Version } from './version.ts';
 import { pause } from './waiting.ts';
 
-/** What an {@link UpdateFunction} returns to delete the key. */
+/** Return this from an {@link UpdateFunction} to delete the key. */
 export const deletion: unique symbol = Symbol('deletion');
 
-/** A new value; {@link deletion}; or `undefined` to leave the key as it is. */
+/** A new value, {@link deletion}, or `undefined` to leave the key unchanged. */
 export type Change = ValueLike | typeof deletion | undefined;
 
 /**
- * Makes a change of the current value, `undefined` if there is none. It is called again, with what is there then, when its
- * change certainly was not applied because another writer came first.
+ * Computes a change from the current value, which is `undefined` if the key is absent. If another writer wins the race and the
+ * change was definitely not applied, the function is called again with the new value.
  */
 export type UpdateFunction = (current: Value | undefined) => Change | Promise<Change>;
 
-/** How to update. */
+/** Options for an update. */
 export interface UpdateOptions extends Expiry, CallOptions {
-  /** How to read. Default: at QUORUM. */
+  /** The options for reads. The default consistency level is QUORUM. */
   readonly read?: Pick<ReadOptions, 'consistency' | 'replicas' | 'fallback' | 'minContext'> | undefined;
-  /** How to write. */
+  /** The options for writes. */
   readonly write?: Omit<WriteOptions, 'requestId'> | undefined;
-  /** For siblings of this key. Default: the resolver that the client has for the bucket. */
+  /** The resolver for this key's siblings. Default: the client's resolver for the bucket. */
   readonly resolver?: Resolver | undefined;
-  /** How often the key is written at most, lost races and resolutions included. Default: as often as `timeoutMs` allows. */
+  /** The maximum number of writes, including lost races and resolutions. Default: limited only by `timeoutMs`. */
   readonly updateAttempts?: number | undefined;
 }
 
-/** What an update left. */
+/** The result of an update. */
 export interface UpdateResult {
-  /** The value now, with what raced resolved into it. Undefined: the key is absent. */
+  /** The new value, merged with any concurrent writes. Undefined if the key is absent. */
   readonly value: Value | undefined;
   readonly context: Context;
   /**
-   * How many versions the key held. More than 1: there is no resolver, or other updates are merging them, or time ran out
-   * and the next update will merge them. 0: not known.
+   * The number of versions that the key held, or 0 if unknown. It is above 1 if there is no resolver, if other updates are still
+   * merging, or if the timeout elapsed, in which case the next update merges them.
    */
   readonly versionsHeld: number;
 }
 
-/** What an update does with its key: a client's own operations, or those of a session. */
+/** The operations that an update uses, from a client or a session. */
 export interface KeyOperations {
   get(options: GetOptions): Promise<GetResult>;
   put(value: ValueLike, options: PutOptions): Promise<WriteResult>;
   delete(options: DeleteOptions): Promise<WriteResult>;
 }
 
-/** Updates one key. Throws ConflictError when nobody can resolve its siblings, or others wrote first until time ran out. */
+/** Updates one key. Throws ConflictError if its siblings can't be resolved, or if it loses every race until the timeout. */
 export async function updateKey(
   key: KeyOperations,
   change: UpdateFunction,
@@ -77,7 +76,7 @@ export async function updateKey(
   return new Update(key, options).run(change);
 }
 
-/** The change was certainly not applied, and another look at the key may show why. */
+/** The reasons which mean that the change was definitely not applied, and that rereading the key may help. */
 const lostRace: ReadonlySet<ErrorReason> = new Set([
   'TOO_MANY_SIBLINGS',
   'CONFLICT',
@@ -85,7 +84,7 @@ const lostRace: ReadonlySet<ErrorReason> = new Set([
   'CONTEXT_NOT_REACHED',
 ]);
 
-/** An update must see all that its write supersedes, whatever other reads of the client do. */
+/** An update must see everything that its write supersedes, regardless of the client's read defaults. */
 const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
 
 const neverAborted = new AbortController().signal;
@@ -128,12 +127,12 @@ class Update {
     }
   }
 
-  /** Resolves what raced with a write of ours, unless another writer has seen our version and does so. */
+  /** Resolves the siblings of our write, unless another writer has seen our version and so takes over. */
   async #settle(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
     let ours = written.dot;
-    // The pause lets one of the updates that raced each other resolve for all of them.
+    // The pause lets one of the concurrent updates resolve the siblings for all of them.
     while (left.versionsHeld > 1 && resolver !== undefined && (await this.#pause())) {
       const { context } = left;
       const found = await this.#afterWrite([], context, () => this.#read(context));
@@ -147,14 +146,14 @@ class Update {
       if (versions.length <= 1 || versions.some(({ clock }) => covers(clock, ours))) return left;
       if (this.#attempts >= this.#attemptsMax) {
         throw new ConflictError(
-          `the value was written, and ${versions.length} versions race still after ${this.#attempts} attempts to resolve them`,
+          `the value was written, but ${versions.length} siblings remain after ${this.#attempts} attempts to resolve them`,
           { versions, context: found.context, outcome: 'APPLIED', attempts: this.#attempts },
         );
       }
       this.#attempts += 1;
       const resolution = await this.#afterWrite(versions, found.context, async () => {
         try {
-          // Of the values that are merged none expires earlier for it.
+          // Merging must not make any of the values expire earlier.
           return await this.#write(merged.value, found.context, { keepExpiry: true });
         } catch (error) {
           if (isLostRace(error)) return undefined;
@@ -169,8 +168,8 @@ class Update {
   }
 
   /**
-   * The change is written by now: whatever fails, the caller must be told so. Undefined: time ran out, which is no failure,
-   * because the next update resolves what is left.
+   * Runs a step after the change was written, so that any error reports the outcome APPLIED. Returns undefined on timeout, which
+   * isn't a failure, because the next update resolves the remaining siblings.
    */
   async #afterWrite<Answer>(
     versions: readonly Version[],
@@ -183,18 +182,18 @@ class Update {
       if (error instanceof KindredError && error.code === 'DEADLINE_EXCEEDED') return undefined;
       const problem = error instanceof Error ? error.message : String(error);
       throw new ConflictError(
-        `the value was written, and what raced with it could not be resolved: ${problem}`,
+        `the value was written, but its siblings could not be resolved: ${problem}`,
         { versions, context, outcome: 'APPLIED', attempts: this.#attempts },
         { cause: error },
       );
     }
   }
 
-  /** The context is that of the read: the one in the error's detail may cover versions that nobody here has seen. */
+  /** Uses the context of the read, because the context in the error's detail may cover versions that this client hasn't seen. */
   #lost(found: GetResult, cause: unknown): ConflictError {
     const attempts = this.#attempts;
     return new ConflictError(
-      `others wrote first, ${attempts} times`,
+      `the update lost the race to other writers ${attempts} times`,
       { versions: versionsOf(found), context: found.context, outcome: 'NOT_APPLIED', attempts },
       { cause },
     );
@@ -226,7 +225,7 @@ class Update {
     return this.#key.put(value, { ...options, ttlMs, expireTime, keepExpiry });
   }
 
-  /** Waits a random time, longer each time, so that writers that raced do not meet again. False: there is no time to. */
+  /** Backs off with jitter so that concurrent writers don't collide again. Returns false if the delay would pass the deadline. */
   async #pause(): Promise<boolean> {
     this.#races += 1;
     const nowMs = performance.now();
@@ -236,7 +235,7 @@ class Update {
     return true;
   }
 
-  /** One time for all. */
+  /** Returns call options that share the update's deadline. */
   #call(): CallOptions {
     const { signal, attempts } = this.#options;
     return { signal, attempts, timeoutMs: Math.max(1, Math.ceil(this.#deadlineMs - performance.now())) };
@@ -253,7 +252,7 @@ function isLostRace(error: unknown): boolean {
   );
 }
 
-/** Whether the writer of a version with this clock had seen the write. */
+/** Reports whether the writer of a version with this clock had seen the dot. */
 function covers(clock: readonly Dot[], { replica, epoch, counter }: Dot): boolean {
   return clock.some((seen) => seen.replica === replica && seen.epoch === epoch && seen.counter >= counter);
 }

@@ -1,52 +1,50 @@
-/** What is stored under a key. */
-
-/** Facts about a value, kept and returned by the store, never interpreted by it. */
+/** Attributes that Kindred stores and returns with a value, but never interprets. */
 export interface ValueAttributes {
-  /** What the content is, for example `application/json`; at most 255 bytes. */
+  /** The media type, for example `application/json`. At most 255 bytes. */
   readonly contentType?: string | undefined;
-  /** Names and texts; together with `contentType` at most 4 KiB. */
+  /** Name-value pairs. At most 4 KiB together with `contentType`. */
   readonly metadata?: Readonly<Record<string, string>> | undefined;
 }
 
 /** Bytes with a content type and metadata. */
 export class Value {
-  /** At most 1 MiB, or what the bucket allows. Empty after a read with `omitData`. */
+  /** The content, limited to 1 MiB or the bucket's maximum. Empty after a read with `omitData`. */
   readonly data: Uint8Array;
   readonly contentType: string;
   readonly metadata: Readonly<Record<string, string>>;
 
   /** A string is stored as UTF-8. */
   constructor(data: Uint8Array | string, attributes: ValueAttributes = {}) {
-    // Callers in JavaScript: the encoder would make something of anything.
+    // JavaScript callers can pass any type, and the encoder would silently coerce it.
     if (typeof data !== 'string' && !(data instanceof Uint8Array)) {
-      throw new TypeError('a value is a string or a Uint8Array; for others there is Value.json');
+      throw new TypeError('a value must be a string or a Uint8Array; use Value.json for other types');
     }
     this.data = typeof data === 'string' ? new TextEncoder().encode(data) : data;
     this.contentType = attributes.contentType ?? '';
     this.metadata = attributes.metadata ?? {};
   }
 
-  /** A value that holds `content` as JSON, with the content type that says so. */
+  /** Creates a value that holds `content` as JSON, with the content type `application/json`. */
   static json(content: unknown, metadata?: Readonly<Record<string, string>>): Value {
     return new Value(JSON.stringify(content), { contentType: 'application/json', metadata });
   }
 
-  /** The value itself, or one that holds these bytes or this text. */
+  /** Wraps bytes or a string in a Value. Returns a Value unchanged. */
   static of(content: ValueLike): Value {
     return content instanceof Value ? content : new Value(content);
   }
 
-  /** The content as UTF-8 text. */
+  /** Decodes the content as UTF-8. */
   text(): string {
     return new TextDecoder().decode(this.data);
   }
 
-  /** The content parsed as JSON. Throws SyntaxError if it is none; nothing checks that it is a `Content`. */
+  /** Parses the content as JSON. Throws SyntaxError if it is invalid. The `Content` type isn't checked. */
   json<Content = unknown>(): Content {
     return JSON.parse(this.text()) as Content;
   }
 
-  /** Whether both hold the same bytes, content type and metadata. */
+  /** Reports whether two values have the same bytes, content type and metadata. */
   equals(other: Value): boolean {
     const names = Object.keys(this.metadata);
     return (
@@ -58,5 +56,5 @@ export class Value {
   }
 }
 
-/** What can be stored: a value, or just its bytes, or a text that becomes UTF-8. */
+/** A Value, raw bytes, or a string to store as UTF-8. */
 export type ValueLike = Value | Uint8Array | string;

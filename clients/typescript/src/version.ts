@@ -1,28 +1,26 @@
-/** Versions of a key: what a write said, and what its writer had seen. */
-
 import type { Value } from './value.ts';
 
-/** The name of one write, given by the replica that coordinated it and never used again. */
+/** The unique identifier of a write, assigned by the coordinating replica. */
 export interface Dot {
-  /** The random id of the replica's data store, 1 to 2^53 - 1. */
+  /** The random ID of the replica's store, from 1 to 2^53 - 1. */
   readonly replica: number;
   readonly epoch: number;
-  /** Counts the writes of one key, replica and epoch, from 1. */
+  /** The sequence number of the write for this key, replica and epoch, starting at 1. */
   readonly counter: number;
 }
 
 interface Written {
   readonly dot: Dot;
   /**
-   * What the writer had seen, sorted by (replica, epoch): an entry stands for the counters 1 to its own. Of two versions
-   * the one came before the other if the other's clock covers its dot.
+   * The vector clock of the writes that the writer had seen, sorted by (replica, epoch). Each entry covers the counters from 1 to
+   * its own. Version A happened before version B if B's clock covers A's dot.
    */
   readonly clock: readonly Dot[];
-  /** When it was written, by the clock of the coordinating replica. {@link writtenAtMicros} is exact. */
+  /** The time of the write, by the coordinating replica's clock. {@link writtenAtMicros} has the full precision. */
   readonly writtenAt: Date;
-  /** Microseconds since 1970, below 2^53. */
+  /** Microseconds since the Unix epoch, below 2^53. */
   readonly writtenAtMicros: number;
-  /** When it stops being served. Undefined: never. */
+  /** When the version expires. Undefined if it never does. */
   readonly expireTime: Date | undefined;
 }
 
@@ -32,7 +30,7 @@ export interface ValueVersion extends Written {
   readonly value: Value;
 }
 
-/** A delete that raced with other writes, or a value that has expired. */
+/** A delete that was concurrent with other writes, or an expired value. */
 export interface DeletedVersion extends Written {
   readonly kind: 'deleted';
 }
@@ -40,12 +38,12 @@ export interface DeletedVersion extends Written {
 /** One of the concurrent versions ("siblings") of a key. */
 export type Version = ValueVersion | DeletedVersion;
 
-/** Order by (replica, epoch, counter), as the server sorts versions: negative, zero or positive. */
+/** Compares dots by (replica, epoch, counter), which is the order in which the server sorts versions. */
 export function compareDots(a: Dot, b: Dot): number {
   return a.replica - b.replica || a.epoch - b.epoch || a.counter - b.counter;
 }
 
-/** Order by time of writing, then by dot: the greatest is what the store itself takes for the latest. */
+/** Compares versions by write time, then by dot. The server treats the greatest version as the latest. */
 export function compareWritten(a: Version, b: Version): number {
   return a.writtenAtMicros - b.writtenAtMicros || compareDots(a.dot, b.dot);
 }

@@ -1,4 +1,4 @@
-/** Waiting for what somebody else settles, or for time, until a signal is aborted. */
+/** Utilities for abortable waits. */
 
 /** A promise with the functions that settle it. (Node 20 has no `Promise.withResolvers`.) */
 export interface Deferred<Result> {
@@ -17,16 +17,16 @@ export function deferred<Result = void>(): Deferred<Result> {
   return { promise, resolve, reject };
 }
 
-/** 24.8 days. Node fires a timer at once that is to take longer. */
+/** The longest timer delay, 24.8 days. Node fires a timer with a longer delay immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** Calls `then` after this time, but after 24.8 days at the latest. Undefined: never, because the time is infinite. */
+/** Calls `then` after a delay, which is capped at 24.8 days. Starts no timer if the delay is infinite. */
 export function startTimer(then: () => void, milliseconds: number): NodeJS.Timeout | undefined {
   if (milliseconds === Number.POSITIVE_INFINITY) return undefined;
   return setTimeout(then, Math.max(0, Math.min(milliseconds, TIMER_MS_MAX)));
 }
 
-/** Resolves with the result of `promise`, or with undefined if `signal` is aborted or the time is over first. */
+/** Resolves with the result of `promise`, or with undefined if `signal` is aborted or `withinMs` elapses first. */
 export async function resolvedOrAborted<Result>(
   promise: Promise<Result>,
   signal: AbortSignal,
@@ -45,7 +45,7 @@ export async function resolvedOrAborted<Result>(
   }
 }
 
-/** Resolves after this time, or earlier when `signal` is aborted. */
+/** Resolves after a delay, or earlier if `signal` is aborted. */
 export async function pause(milliseconds: number, signal: AbortSignal): Promise<void> {
   await resolvedOrAborted(deferred().promise, signal, milliseconds);
 }

@@ -1,5 +1,3 @@
-/** Following what changes in a key, a range, a group or a bucket. */
-
 import { ArgumentRefused } from './error.ts';
 import { prepared } from './failure.ts';
 import {
@@ -16,24 +14,29 @@ import type { WatchRequest, KeyChange as WireChange } from './gen/kindred/v1/wat
 import { type Key, wireKey } from './options.ts';
 import { resumedStream, type StreamCalls, type StreamOptions } from './resumed-stream.ts';
 
-/** What to follow. Neither a key nor a range: the whole bucket or group. */
+/** Options for a watch. Without a key or a range, it covers the whole bucket or group. */
 export interface WatchOptions extends KeyRange, StreamOptions {
-  /** Only this key. Not together with a range. */
+  /** Watches only this key. Mutually exclusive with a range. */
   readonly key?: Key | undefined;
-  /** First what there is, and again after every gap. Default: false. */
+  /** Delivers the current state of every key at the start and after each gap. Default: false. */
   readonly includeCurrent?: boolean | undefined;
-  /** Leaves the data of values out. */
+  /** Omits the data of values from the events. */
   readonly omitData?: boolean | undefined;
-  /** Go on where another watch of the same keys ended: its {@link Watch.resumeToken}. Default: from now on. */
+  /** The {@link Watch.resumeToken} of an earlier watch of the same keys, from which to resume. Default: start from now. */
   readonly resumeToken?: string | undefined;
 }
 
 /** A key has changed. */
 export class KeyChange extends FoundKey {
   readonly kind = 'change';
-  /** What it holds now, siblings included; `absent`: it was deleted. Not each state in between, and perhaps the same again. */
+  /**
+   * The key's new state, including siblings, or `absent` if it was deleted. Intermediate states can be skipped, and a state can be
+   * repeated.
+   */
   readonly state: KeyState;
-  /** Told again, because another replica is followed now: you may have had newer states of the key. */
+  /**
+   * True if the state was resent because the watch switched to another replica. You may have already seen newer states of the key.
+   */
   readonly replayed: boolean;
 
   constructor({ key, state = GetResponse.create(), replayed }: WireChange) {
@@ -44,16 +47,19 @@ export class KeyChange extends FoundKey {
 }
 
 /**
+ * An event of a watch.
+ *
  * - `change`: a key has changed.
- * - `gap`: changes before this may be missing. With `includeCurrent` all that exists follows, and what has not come again until `synced` is gone.
- *   Without it, read the keys once `synced` has come.
- * - `synced`: comes once after the beginning, and after every gap. Whatever was written before and has not come is shown by every read at QUORUM.
+ * - `gap`: earlier changes may be missing. With `includeCurrent`, every existing key follows, and a key that isn't delivered again
+ *   before `synced` is gone. Otherwise, reread the keys after `synced`.
+ * - `synced`: sent once after the start and after every gap. Any earlier write that wasn't delivered is visible to every read at
+ *   QUORUM.
  */
 export type WatchEvent = KeyChange | { readonly kind: 'gap' } | { readonly kind: 'synced' };
 
 /**
- * What changes, to be taken with `for await`. Leave the loop or abort the signal to end it. Another loop goes on from {@link resumeToken}.
- * Throws KindredError.
+ * A stream of changes, to be consumed with `for await`. To stop it, leave the loop or abort the signal. A second loop resumes from
+ * {@link resumeToken}. Throws KindredError.
  */
 export class Watch implements AsyncIterable<WatchEvent> {
   readonly #calls: StreamCalls;
@@ -74,12 +80,17 @@ export class Watch implements AsyncIterable<WatchEvent> {
     }));
   }
 
-  /** Goes on behind the events that the loop is done with, in another watch and through any node. The last ones may come again. */
+  /**
+   * A token that resumes the watch on any node, after the events that the loop has finished. The last few events may be repeated.
+   */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);
   }
 
-  /** Every write that any replica had taken by this time has come. Mostly 10 to 20 s ago. Undefined: not known yet. */
+  /**
+   * Every write that any replica accepted by this time has been delivered. It usually lags by 10 to 20 seconds. Undefined if not
+   * yet known.
+   */
   get completeUntil(): Date | undefined {
     return this.#completeUntil;
   }
@@ -102,6 +113,6 @@ export class Watch implements AsyncIterable<WatchEvent> {
 function targetOf(bucket: string, { key, ...range }: WatchOptions): WatchRequest['target'] {
   if (key === undefined) return { $case: 'range', value: wireRange(bucket, range) };
   if (range.prefix !== undefined || range.start !== undefined || range.end !== undefined)
-    throw new ArgumentRefused('target', 'give a key or a range, not both');
+    throw new ArgumentRefused('target', 'set a key or a range, not both');
   return { $case: 'key', value: wireKey(bucket, key) };
 }

@@ -8,7 +8,7 @@ import { clientOf, failureOf, node } from './support/fixtures.ts';
 
 const keys = ['a', 'b', 'c'].map((key) => ({ bucket: 'b', key }));
 
-test('one result for each item, in the order in which they come; a failed item is a result', async () => {
+test('yields one result per item in order of arrival, including failed items', async () => {
   const exists = {
     code: Status.FAILED_PRECONDITION,
     message: 'there is one',
@@ -35,7 +35,7 @@ test('one result for each item, in the order in which they come; a failed item i
   expect(results).toEqual(['2 ok', '0 KEY_EXISTS NOT_APPLIED', '1 ok']);
 });
 
-test('only what has no answer is sent again when the connection breaks', async () => {
+test('retries only the items without a response when the connection breaks', async () => {
   const asked: string[][] = [];
   const breaks: FakeNode = await node({
     batchGet: async function* (request) {
@@ -63,7 +63,7 @@ test('only what has no answer is sent again when the connection breaks', async (
   expect(results).toEqual(['1 b', '0 a', '2 c']);
 });
 
-/** How an item fails that another attempt may help. */
+/** Returns a transient item failure. */
 function failing(reason: ErrorReason, writeOutcome: WriteOutcome): ItemStatus {
   const detail = ErrorDetail.fromPartial({ reason, writeOutcome, safeToRetry: true });
   return { code: Status.UNAVAILABLE, message: 'not now', detail };
@@ -73,7 +73,7 @@ const draining = failing(ErrorReason.ERROR_REASON_NODE_DRAINING, WriteOutcome.WR
 const tooSlow = failing(ErrorReason.ERROR_REASON_QUORUM_TIMEOUT, WriteOutcome.WRITE_OUTCOME_UNKNOWN);
 const put = { $case: 'put', value: stored() } as const;
 
-test('what failed only for now is sent again, and says so if it may have been applied', async () => {
+test('retries transient failures, and flags the retry if the write may have been applied', async () => {
   const sent: string[][] = [];
   const drains = await node({
     batchWrite: async function* ({ mutations }) {
@@ -99,7 +99,7 @@ test('what failed only for now is sent again, and says so if it may have been ap
   expect(results).toEqual(['1 ok', '0 ok', '2 ok']);
 });
 
-test('what fails for now until the attempts are used up is a result, with all that became of it', async () => {
+test('reports an item that exhausts its attempts as a result, with its overall outcome', async () => {
   let calls = 0;
   const drains = await node({
     batchWrite: async function* () {
@@ -119,7 +119,7 @@ test('what fails for now until the attempts are used up is a result, with all th
   expect(calls).toBe(2);
 });
 
-test('what failed for now has no result when its caller gives up', async () => {
+test('yields no result for a transient failure when the caller cancels', async () => {
   const controller = new AbortController();
   const drains = await node({
     batchGet: async function* () {
@@ -137,7 +137,7 @@ test('what failed for now has no result when its caller gives up', async () => {
   expect(error).toMatchObject({ name: 'AbortError' });
 });
 
-test('each write has a request id and the options of the batch, unless it has its own', async () => {
+test('each write gets a request ID and the options of the batch, unless it has its own', async () => {
   const sent: string[] = [];
   const responses = await node({
     batchWrite: async function* (request) {
@@ -155,7 +155,7 @@ test('each write has a request id and the options of the batch, unless it has it
   expect(sent).toEqual(['2 16', '3 16']);
 });
 
-test('the request ids of the items are those that the server makes of the id of the batch', () => {
+test('derives item request IDs from the batch ID as the server does', () => {
   const batchId = Buffer.from('0102030405060708090a0b0c0d0e0f10', 'hex');
   for (const place of [0, 1, 255, 256, 999, 0x01020304]) {
     expect(itemRequestId(batchId, place)).toEqual(serverItemRequestId(batchId, place));
@@ -163,7 +163,7 @@ test('the request ids of the items are those that the server makes of the id of 
   expect(batchId[15]).toBe(0x10);
 });
 
-test('a loop that is left ends the call', async () => {
+test('leaving the loop ends the call', async () => {
   let ended = false;
   const responses = await node({
     batchGet: async function* (_, context) {
@@ -178,7 +178,7 @@ test('a loop that is left ends the call', async () => {
   await expect.poll(() => ended).toBe(true);
 });
 
-test('a call that fails throws, once the answers that came are taken', async () => {
+test('a failed call throws after yielding the results that arrived', async () => {
   const ends = await node({
     batchGet: async function* () {
       yield { index: 0, status: undefined, result: found('a') };

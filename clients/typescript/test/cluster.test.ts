@@ -7,15 +7,15 @@ import { RealCluster } from '../../../test/support/clusters/real-cluster.ts';
 import { Client, jsonSetUnion, Value } from '../src/index.ts';
 import { failureOf } from './support/fixtures.ts';
 
-/** What the examples print. */
+/** The expected output of each example. */
 const examples: Readonly<Record<string, RegExp>> = {
-  // Siblings are sorted by dot, and replicas have random ids.
+  // Siblings are sorted by dot, and replica IDs are random.
   'cart.js':
     /^two carts: \[ '\["milk","(eggs|bread)"\]', '\["milk","(eggs|bread)"\]' \]\none cart: \["bread","eggs","milk","tea"\]\n$/,
   'bulk-load.ts': /^2000 rows written, 0 failed\n$/,
   'errors.ts':
     /^nothing was written: BUCKET_UNKNOWN\norder 17: applied\nAbortError: the operation was cancelled\n$/,
-  'locks.ts': /^Ann is captain\nBen is late: Ann\npassed on: true\nworking, with a token: true\n$/,
+  'locks.ts': /^Ann is captain\nBen lost to Ann\ntransferred: true\nworking with a fencing token: true\n$/,
   'sessions.ts': /^20 reads at ONE, each saw the write before it\ndone\n$/,
 };
 
@@ -36,7 +36,7 @@ afterAll(async () => {
 });
 
 describe('a cluster of three nodes', () => {
-  test('keeps a value with all that belongs to it', async () => {
+  test('stores a value with its attributes', async () => {
     const value = new Value(Uint8Array.of(0, 255), { contentType: 'a/b', metadata: { by: 'Ann' } });
     const written = await client.put('default', 'value', value, { ttlMs: 60_000 });
     expect(written.versionsHeld).toBe(1);
@@ -49,7 +49,7 @@ describe('a cluster of three nodes', () => {
     expect(read.report.achieved).toBe('QUORUM');
   });
 
-  test('tells absence, and lets go on from it', async () => {
+  test('reports an absent key with a usable context', async () => {
     const absent = await client.get('default', 'absence');
     expect(absent.state).toBe('absent');
     await client.put('default', 'absence', 'v', { context: absent.context });
@@ -58,7 +58,7 @@ describe('a cluster of three nodes', () => {
     expect(await client.get('default', 'absence')).toMatchObject({ state: 'absent' });
   });
 
-  test('keeps what raced, until an update resolves it', async () => {
+  test('keeps siblings until an update resolves them', async () => {
     const { context } = await client.put('default', 'cart', Value.json([]));
     await client.put('default', 'cart', Value.json(['eggs']), { context });
     const second = await client.put('default', 'cart', Value.json(['bread']), { context });
@@ -72,7 +72,7 @@ describe('a cluster of three nodes', () => {
     expect(await client.get('default', 'cart')).toMatchObject({ state: 'found', value });
   });
 
-  test('loses nothing of updates that race', async () => {
+  test('loses no concurrent updates', async () => {
     const items = Array.from({ length: 10 }, (_, i) => `item ${i}`);
     const add = (item: string) => (current: Value | undefined) =>
       Value.json([...(current?.json<string[]>() ?? []), item]);
@@ -85,7 +85,7 @@ describe('a cluster of three nodes', () => {
     expect(value?.json<string[]>().toSorted()).toEqual(items);
   });
 
-  test('a request id counts once', async () => {
+  test('applies a request ID once', async () => {
     const requestId = crypto.getRandomValues(new Uint8Array(16));
     const first = await client.put('default', 'once', 'v', { requestId });
     const again = await client.put('default', 'once', 'v', { requestId });
@@ -99,7 +99,7 @@ describe('a cluster of three nodes', () => {
     });
   });
 
-  test('refuses with the reason, and with the context that helps', async () => {
+  test('rejects a write with a reason and a usable context', async () => {
     await client.put('default', 'taken', 'v');
     const error = await failureOf(client.put('default', 'taken', 'w', { blind: 'REJECT' }));
     expect(error).toMatchObject({
@@ -113,7 +113,7 @@ describe('a cluster of three nodes', () => {
     expect(tooLong.detail?.field).toBe('key.key');
   });
 
-  test('touches: a key that is there, and not one that is absent', async () => {
+  test('touches an existing key, but not an absent one', async () => {
     await client.put('default', 'touched', 'v');
     expect(await client.touch('default', 'touched', { ttlMs: 60_000 })).toMatchObject({ applied: true });
     expect(await client.touch('default', 'untouched', { never: true })).toMatchObject({ applied: false });
@@ -128,7 +128,7 @@ describe('a cluster of three nodes', () => {
     }
   });
 
-  test('batches and pipelines do what single calls do', async () => {
+  test('batches and pipelines behave like single calls', async () => {
     const keys = Array.from({ length: 200 }, (_, i) => ({ bucket: 'default', key: `many/${i}` }));
     for await (const result of client.batchWrite(
       keys.map((key) => ({ kind: 'put', ...key, value: key.key }) as const),
@@ -153,14 +153,14 @@ describe('a cluster of three nodes', () => {
     });
   });
 
-  test('direct routing sends each key to its first home', async () => {
+  test('direct routing sends each key to its first replica', async () => {
     using direct = new Client(endpoints.slice(0, 1), { directRouting: true, timeoutMs: 30_000 });
     const keys = Array.from({ length: 30 }, (_, i) => `direct/${i}`);
     const replicas = await Promise.all(
       keys.map(async (key) => (await direct.locate('default', key)).homes[0]),
     );
     expect(new Set(replicas).size).toBe(3);
-    // The connections to nodes that it has just learned of take a moment.
+    // Connecting to newly discovered nodes takes a moment.
     await expect
       .poll(async () => {
         const reads = await Promise.all(keys.map((key) => direct.get('default', key)));
@@ -174,11 +174,11 @@ describe('a cluster of three nodes', () => {
       const path = fileURLToPath(new URL(`../examples/${file}`, import.meta.url));
       const args = ['--conditions=@kindred/source', path, ...endpoints];
       const { stdout } = await promisify(execFile)(process.execPath, args);
-      expect(stdout).toMatch(examples[file] ?? 'a line above for this example');
+      expect(stdout).toMatch(examples[file] ?? 'the expected output of this example');
     });
   }
 
-  test('the README shows examples/cart.js as it is', () => {
+  test('the README matches examples/cart.js', () => {
     const [readme, program] = ['../README.md', '../examples/cart.js'].map((file) =>
       readFileSync(new URL(file, import.meta.url), 'utf8'),
     );
@@ -187,7 +187,7 @@ describe('a cluster of three nodes', () => {
 });
 
 describe('when a node is killed', () => {
-  test('a watch tells of it, and reads and writes go on', async () => {
+  test('a topology watch reports the failure, and reads and writes continue', async () => {
     const stop = new AbortController();
     const states: string[] = [];
     const watching = (async () => {
@@ -206,7 +206,7 @@ describe('when a node is killed', () => {
     await expect(watching).rejects.toMatchObject({ name: 'AbortError' });
   });
 
-  test('too few replicas for the level are an error that says so', async () => {
+  test('a consistency level that cannot be met fails with a clear error', async () => {
     const error = await failureOf(client.put('default', 'k', 'v', { consistency: 'ALL', attempts: 1 }));
     expect(error).toMatchObject({ reason: 'NOT_ENOUGH_REPLICAS', outcome: 'NOT_APPLIED', attempts: 1 });
     expect(error.detail).toMatchObject({ required: 3, alive: 2 });

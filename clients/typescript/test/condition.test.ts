@@ -13,13 +13,13 @@ const contention = {
 };
 const no = (): PutResponse => PutResponse.fromPartial({ ...stored(), applied: false, revision: 7 });
 
-describe('a condition that is false', () => {
+describe('a false condition', () => {
   for (const [condition, outcome] of [
     ['absent', 'UNKNOWN'],
     [{ data: 'mine' }, 'UNKNOWN'],
     [{ revision: 6 }, 'NOT_APPLIED'],
   ] as const satisfies [Condition, string][]) {
-    test(`after an attempt without an answer: ${JSON.stringify(condition)} is ${outcome}`, async () => {
+    test(`after an attempt without a response: ${JSON.stringify(condition)} is ${outcome}`, async () => {
       let calls = 0;
       const busy = await node({
         put: (_, context) => {
@@ -32,19 +32,19 @@ describe('a condition that is false', () => {
     });
   }
 
-  test('at the first attempt has changed nothing', async () => {
+  test('is NOT_APPLIED on the first attempt', async () => {
     const result = await clientOf([await node({ put: no })]).putIfAbsent('b', 'k', 'mine');
     expect(result).toMatchObject({ applied: false, outcome: 'NOT_APPLIED' });
   });
 });
 
-test('an answer that does not say whether the condition was true is an error', async () => {
+test('a response that omits the result of the condition is an error', async () => {
   const old = await node({ put: stored });
   const error = await failureOf(clientOf([old]).putIfAbsent('b', 'k', 'mine', { attempts: 1 }));
   expect(error.outcome).toBe('UNKNOWN');
 });
 
-test('a condition that nobody can check is refused before it is sent', async () => {
+test('rejects an invalid condition before sending it', async () => {
   const client = clientOf([nobody]);
   for (const [condition, field] of [
     [{ revision: -1 }, 'condition.revision'],
@@ -57,7 +57,7 @@ test('a condition that nobody can check is refused before it is sent', async () 
   }
 });
 
-describe('a write that may have been applied before says so', () => {
+describe('a write that may have been applied is flagged as a retry', () => {
   test('in a batch', async () => {
     const retries: (boolean | undefined)[][] = [];
     const fails = await node({

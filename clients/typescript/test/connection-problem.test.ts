@@ -18,11 +18,11 @@ test.each([
     /is for another host: .* \(IP: 127\.0\.0\.1 is not in the cert's list: 10\.0\.0\.1\)$/,
   ],
   ['Error: unsuitable certificate purpose', /was made for another use/],
-])('a mistake with TLS is named: %s', (words, text) => {
+])('explains a TLS misconfiguration: %s', (words, text) => {
   expect(problem('a:1', words)).toMatchObject({ text: expect.stringMatching(text), isMistake: true });
 });
 
-test('other reasons are named, too, where they are known', () => {
+test('explains other known causes', () => {
   const texts = ['Error: connect ECONNREFUSED 127.0.0.1:1', 'Error: socket hang up', 'null'].map(
     (words) => problem('a:1', words).text,
   );
@@ -30,7 +30,7 @@ test('other reasons are named, too, where they are known', () => {
   expect(connectionProblem('a:1', undefined, 0).text).toBeUndefined();
 });
 
-test('of several endpoints the one with a mistake says most', () => {
+test('prefers the misconfigured endpoint when several fail', () => {
   const rejected = 'Error: connect ECONNREFUSED';
   const three = [
     problem('a:1', rejected),

@@ -18,7 +18,7 @@ import { clientOf, failureOf, node } from './support/fixtures.ts';
 
 const report = WriteReport.fromPartial({});
 
-/** A node that adds up what it is sent, and holds a set. */
+/** Starts a node that sums the additions it receives, and holds a set. */
 async function tallyNode(requests: UpdateRequest[], failures = 0): Promise<Awaited<ReturnType<typeof node>>> {
   let left = failures;
   let count = 0n;
@@ -48,11 +48,11 @@ async function tallyNode(requests: UpdateRequest[], failures = 0): Promise<Await
   });
 }
 
-test('a counter sends together what comes at the same time, and what comes meanwhile', async () => {
+test('a counter combines simultaneous additions, and those made during a call', async () => {
   const requests: UpdateRequest[] = [];
   const visits = clientOf([await tallyNode(requests)]).counter('b', 'visits');
   const atOnce = [visits.add(), visits.add(3)];
-  // They are under way after this, and not answered yet.
+  // After this, the additions are in flight but have no response yet.
   await Promise.resolve();
   const meanwhile = [visits.add(2), visits.subtract(1), visits.add(2n ** 60n)];
   const sum = 2n ** 60n + 5n;
@@ -62,7 +62,7 @@ test('a counter sends together what comes at the same time, and what comes meanw
   expect(() => visits.add(0.5)).toThrow(RangeError);
 });
 
-test('an exact counter sends what it has added in all, and leaves out what has failed', async () => {
+test('an exact counter sends running totals that exclude failed additions', async () => {
   const totals: (RunningTotal | undefined)[] = [];
   const failures = [undefined, undefined, 'UNKNOWN', undefined, 'NOT_APPLIED', undefined, undefined] as const;
   const client = clientOf([
@@ -84,7 +84,7 @@ test('an exact counter sends what it has added in all, and leaves out what has f
   const visits = client.counter('b', 'visits', { exact: true });
   expect(await visits.add(5)).toBe(5n);
   await expect(visits.add(2)).rejects.toMatchObject({ reason: 'WRITER_EXPIRED', outcome: 'UNKNOWN' });
-  // This attempt has certainly added nothing, so it is made again under another name.
+  // This attempt definitely added nothing, so it is retried under a new writer ID.
   await expect(visits.add(3)).resolves.toBe(3n);
   expect(totals.map((total) => total && [total.writerId.length, total.sequence, total.total])).toEqual([
     [0, 0, '0'],
@@ -97,7 +97,7 @@ test('an exact counter sends what it has added in all, and leaves out what has f
   ]);
 });
 
-/** A node that counts running totals, and does `script` with the calls that it names by their number. */
+/** Starts a node that counts running totals. `script` overrides the responses to the calls with the given numbers. */
 async function countingNode(totals: string[], script: Record<number, ErrorReason | 'no value'>) {
   return await node({
     update: async ({ changes: [{ change } = {}] }, context) => {
@@ -117,7 +117,7 @@ async function countingNode(totals: string[], script: Record<number, ErrorReason
   });
 }
 
-test('an exact counter tells when what has failed may count after all', async () => {
+test('an exact counter reports when a failed addition may still count', async () => {
   const { ERROR_REASON_CONTENTION: lost, ERROR_REASON_WRITER_EXPIRED: expired } = ErrorReason;
   const totals: string[] = [];
   const client = clientOf([await countingNode(totals, { 1: lost, 2: expired, 5: expired })]);
@@ -125,12 +125,12 @@ test('an exact counter tells when what has failed may count after all', async ()
   expect((await failureOf(visits.add(5))).outcome).toBe('UNKNOWN');
   expect((await failureOf(visits.add(2))).reason).toBe('WRITER_EXPIRED');
   expect(await visits.add(3)).toBe(3n);
-  // Nothing is uncertain now, so it begins anew by itself.
+  // No addition is uncertain, so the counter starts a new row automatically.
   expect(await visits.add(4)).toBe(4n);
   expect(totals).toEqual(['0', '5', '2', '0', '3', '7', '0', '4']);
 });
 
-test('an exact counter that is full leaves out what has failed before it begins anew', async () => {
+test('an exact counter undoes failed additions before it replaces a full row', async () => {
   const totals: string[] = [];
   const client = clientOf([await countingNode(totals, { 2: ErrorReason.ERROR_REASON_CONTENTION })]);
   const visits = client.counter('b', 'visits', { exact: true });
@@ -140,7 +140,7 @@ test('an exact counter that is full leaves out what has failed before it begins 
   expect(totals).toEqual(['0', '1', '3', '1', '0', String(2n ** 63n - 1n)]);
 });
 
-test('what does not fit into one change goes into the next', async () => {
+test('an addition that would overflow one change goes into the next', async () => {
   const requests: UpdateRequest[] = [];
   const visits = clientOf([await tallyNode(requests)]).counter('b', 'visits');
   await Promise.all([visits.add(2n ** 63n - 1n), visits.add(1), visits.add(-3)]);
@@ -148,7 +148,7 @@ test('what does not fit into one change goes into the next', async () => {
   expect(() => visits.add(2n ** 63n)).toThrow(RangeError);
 });
 
-test('an exact counter counts for a client that may only write', async () => {
+test('an exact counter works for a write-only client', async () => {
   const totals: string[] = [];
   const client = clientOf([await countingNode(totals, { 0: 'no value', 1: 'no value' })]);
   const visits = client.counter('b', 'visits', { exact: true });
@@ -156,7 +156,7 @@ test('an exact counter counts for a client that may only write', async () => {
   expect(await visits.add(2)).toBe(7n);
 });
 
-test('an attempt after the first says that it is one, under the same request id', async () => {
+test('a retry is flagged and reuses the request ID', async () => {
   const requests: UpdateRequest[] = [];
   const client = clientOf([await tallyNode(requests, 1)]);
   expect(await client.counter('b', 'visits').add()).toBe(1n);
@@ -181,7 +181,7 @@ test('a set is a field with members, and absent fields are empty', async () => {
   expect(await client.maximum('b', 'k', other).value()).toBeUndefined();
 });
 
-test('get says how to read such a key', async () => {
+test('get explains how to read a CRDT', async () => {
   const client = clientOf([await tallyNode([])]);
-  expect((await failureOf(client.get('b', 'visits'))).message).toContain('merges by itself');
+  expect((await failureOf(client.get('b', 'visits'))).message).toContain('holds a CRDT');
 });

@@ -4,7 +4,7 @@ import { createServer } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { Endpoints } from '../src/endpoints.ts';
 
-test('endpoints of nodes that have left are closed, and those that the client was given stay', () => {
+test('closes the endpoints of removed nodes, but keeps the configured ones', () => {
   const endpoints = new Endpoints(['127.0.0.1:7400'], undefined);
   onTestFinished(() => endpoints.close());
   const [given, stays, leaves] = ['127.0.0.1:7400', '127.0.0.1:7401', '127.0.0.1:7402'].map((address) =>

@@ -41,20 +41,20 @@ describe('with a detail', () => {
   for (const name of Object.keys(ErrorReason) as (keyof typeof ErrorReason)[]) {
     if (ErrorReason[name] <= 0) continue;
     const again = transient.includes(name);
-    test(`${name} is ${again ? '' : 'not '}tried again`, () => {
+    test(`${name} is ${again ? '' : 'not '}retried`, () => {
       const detail = { reason: ErrorReason[name], safeToRetry: true };
       expect(isRetryable(rejected(Status.UNAVAILABLE, detail))).toBe(again);
       expect(isRetryable(rejected(Status.UNAVAILABLE, { ...detail, safeToRetry: false }))).toBe(false);
     });
   }
 
-  test('a reason of a later server goes by the code', () => {
+  test('an unknown reason is classified by its status code', () => {
     const detail = { reason: 999 as ErrorReason, safeToRetry: true };
     expect(isRetryable(rejected(Status.UNAVAILABLE, detail))).toBe(true);
     expect(isRetryable(rejected(Status.INVALID_ARGUMENT, detail))).toBe(false);
   });
 
-  test('the outcome is what the server says, and unknown if it says nothing', () => {
+  test('uses the outcome from the server, and defaults to unknown', () => {
     const { WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN, WRITE_OUTCOME_UNSPECIFIED } = WriteOutcome;
     const outcomes = [WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN, WRITE_OUTCOME_UNSPECIFIED].map(
       (writeOutcome) => outcomeOf(rejected(Status.ABORTED, { writeOutcome })),
@@ -64,7 +64,7 @@ describe('with a detail', () => {
 });
 
 describe('without a detail', () => {
-  test('what may have been sent is unknown', () => {
+  test('a request that may have been sent is unknown', () => {
     const messages = ['Connection dropped', 'read ECONNRESET', ''];
     for (const message of messages) {
       expect(outcomeOf(broken(Status.UNAVAILABLE, message))).toBe('UNKNOWN');
@@ -73,13 +73,13 @@ describe('without a detail', () => {
     expect(outcomeOf(broken(Status.INVALID_ARGUMENT, 'no'))).toBe('UNKNOWN');
   });
 
-  test('what certainly was not sent is not applied', () => {
+  test('a request that was definitely not sent is not applied', () => {
     const failure = broken(Status.UNAVAILABLE, 'No connection established. Last error: connect ECONNREFUSED');
     expect(outcomeOf(failure)).toBe('NOT_APPLIED');
     expect(isRetryable(failure)).toBe(true);
   });
 
-  test('a broken connection by another name is tried again, another failure of that name is not', () => {
+  test('retries INTERNAL and UNKNOWN only for a broken connection', () => {
     const reset = 'Received RST_STREAM with code 2 (Internal server error)';
     for (const code of [Status.INTERNAL, Status.UNKNOWN]) {
       expect(isRetryable(broken(code, reset))).toBe(true);
@@ -87,7 +87,7 @@ describe('without a detail', () => {
     }
   });
 
-  test('a call that somebody else cancelled is tried again, one that the caller cancelled is not', () => {
+  test('retries a canceled call unless the caller canceled it', () => {
     for (const message of ['Call cancelled', 'context canceled']) {
       const failure = broken(Status.CANCELLED, message);
       expect(failure.code).toBe('UNAVAILABLE');
@@ -99,14 +99,14 @@ describe('without a detail', () => {
     expect(isRetryable(own)).toBe(false);
   });
 
-  test('a damaged detail is none', () => {
+  test('ignores a corrupt detail', () => {
     const trailer = new Metadata({ 'grpc-status-details-bin': Buffer.from('rubbish') });
     const failure = failureOfCall(new ClientError('', Status.UNAVAILABLE, ''), trailer, 'node');
     expect(failure.detail).toBeUndefined();
   });
 });
 
-test('backoff grows to a second, with full jitter, and is never less than the server asks for', () => {
+test('backoff grows to one second with full jitter, and respects the delay from the server', () => {
   expect([1, 2, 3, 4].map((attempt) => backoffMs(attempt, 1))).toEqual([25, 50, 100, 200]);
   expect(backoffMs(30, 1)).toBe(1000);
   expect(backoffMs(3, 0)).toBe(0);

@@ -6,7 +6,7 @@ import { clientOf, node } from './support/fixtures.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
-test('what stands behind the first slash of a bucket is a group', async () => {
+test('the text after the first slash of a bucket is the group', async () => {
   const requests: GetRequest[] = [];
   const get = (request: GetRequest): ReturnType<typeof found> => {
     requests.push(request);
@@ -19,12 +19,12 @@ test('what stands behind the first slash of a bucket is a group', async () => {
     { bucket: 'b', ...none },
     { bucket: 'b', key: new Uint8Array(0), group: bytes('visits/ann'), groupKey: bytes('k') },
     { bucket: '', key: new Uint8Array(0), group: bytes('g'), groupKey: bytes('k') },
-    // The server refuses this name.
+    // The server rejects this name.
     { bucket: 'b/', ...none },
   ]);
 });
 
-test('a scan of a group asks for that alone, and gives its keys', async () => {
+test('a group scan requests only that group and yields its keys', async () => {
   const requests: ScanRequest[] = [];
   const scan = async function* (request: ScanRequest): AsyncGenerator<ScanResponse> {
     requests.push(request);
@@ -43,7 +43,7 @@ test('a scan of a group asks for that alone, and gives its keys', async () => {
   ]);
 });
 
-test('no two keys have the same name, wherever their groups end', () => {
+test('storage keys are unique wherever the group ends', () => {
   const places = ['b', '', '/g', 'b/g', 'b/gg', 'b/g\0', 'b/\0', 'b/\x01g'];
   const names = places.flatMap((place) =>
     ['k', 'gk', '\0k', 'g\0k'].map((key) => recordKeyOf(place, bytes(key))),

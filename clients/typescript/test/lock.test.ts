@@ -1,4 +1,4 @@
-/** Locks by a clock that stands still until a test moves it. */
+/** Tests locks with a fake clock. */
 
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type { CompareResult, TouchResult, WriteResult } from '../src/index.ts';
@@ -29,11 +29,11 @@ const heldByBen: CompareResult = {
   current: undefined,
 };
 
-/** What a lock asks for, and when. */
+/** Records the requests of a lock and their times. */
 class ScriptedClient implements LockClient {
   readonly touchedMs: number[] = [];
   readonly released: (Context | undefined)[] = [];
-  /** Answers to puts, one after the other. The last one stays. */
+  /** The responses to successive puts. The last one repeats. */
   puts: CompareResult[] = [taken];
   onTouch: () => Promise<boolean> = async () => true;
 
@@ -73,12 +73,12 @@ function failure(reason: 'CONFLICT' | 'QUORUM_TIMEOUT'): KindredError {
   return new KindredError(reason, { code: 'ABORTED', outcome, detail, ...rest });
 }
 
-test('it is held for as long as its holder wants, and then released', async () => {
+test('a lock is held until it is released', async () => {
   const lock = await acquire();
   expect(lock.token).toBe(7);
   await vi.advanceTimersByTimeAsync(10 * TTL_MS);
   expect(lock.isHeld).toBe(true);
-  // Two touches may fail before the time is over.
+  // Two touches can fail before the lock expires.
   const gaps = client.touchedMs.map((ms, place) => ms - (client.touchedMs[place - 1] ?? 0));
   expect(Math.max(...gaps)).toBeLessThan(TTL_MS / 3);
   await lock.release();
@@ -89,16 +89,16 @@ test('it is held for as long as its holder wants, and then released', async () =
   expect(client.touchedMs).toHaveLength(touches);
 });
 
-test('it is lost at once when somebody else has written its key', async () => {
+test('a lock is lost immediately when another client writes its key', async () => {
   const lock = await acquire();
   client.onTouch = () => Promise.reject(failure('CONFLICT'));
   await vi.advanceTimersByTimeAsync(TTL_MS / 3);
   expect([lock.isHeld, lock.signal.aborted]).toEqual([false, true]);
 });
 
-test('it is lost when its time is over, counted from when the last touch that succeeded was sent', async () => {
+test('a lock is lost one TTL after its last successful touch was sent', async () => {
   const lock = await acquire();
-  // The first succeeds, and takes a second. The others fail.
+  // The first touch succeeds after one second. The rest fail.
   client.onTouch = () => new Promise((resolve) => setTimeout(() => resolve(true), 1000));
   await vi.advanceTimersByTimeAsync(TTL_MS * 0.3 + 1000);
   const [sentMs = 0] = client.touchedMs;
@@ -109,14 +109,14 @@ test('it is lost when its time is over, counted from when the last touch that su
   expect([lock.isHeld, lock.signal.aborted]).toEqual([false, true]);
 });
 
-test('it is not held any more when its time is over and nothing has run', async () => {
+test('an expired lock is not held, even if no timer has fired', async () => {
   const lock = await acquire();
-  // Only the clock moves, as for a process that stood still.
+  // Advance only the clock, to simulate a paused process.
   vi.spyOn(performance, 'now').mockReturnValue(TTL_MS);
   expect([lock.isHeld, lock.signal.aborted]).toEqual([false, false]);
 });
 
-test('an acquisition that was answered from memory is worth as much as a touch', async () => {
+test('a replayed acquisition must be confirmed by a touch', async () => {
   client.puts = [takenBefore, heldByBen];
   client.onTouch = () => Promise.reject(failure('CONFLICT'));
   const error = await failureOf(acquire({ waitMs: 0 }));
@@ -127,7 +127,7 @@ test('an acquisition that was answered from memory is worth as much as a touch',
   expect((await acquire({ waitMs: 0 })).isHeld).toBe(true);
 });
 
-test('it waits until the lock is free, or for as long as it is told', async () => {
+test('waits until the lock is free or waitMs elapses', async () => {
   client.puts = [heldByBen, heldByBen, taken];
   const waiting = acquire();
   await vi.advanceTimersByTimeAsync(5000);

@@ -5,14 +5,13 @@ import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, nobody, node } from './support/fixtures.ts';
 
-/** A result as the stream carries it. */
 function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {
   if (op?.$case === 'put') return { id, status: undefined, result: { $case: 'put', value: stored() } };
   const key = op?.$case === 'get' ? Buffer.from(op.value.key?.key ?? []).toString() : '';
   return { id, status: undefined, result: { $case: 'get', value: found(key) } };
 }
 
-/** Answers each message with one of the same size, and tells of both. */
+/** Responds to each message with one result per operation, and records the traffic. */
 async function* responseAll(
   requests: AsyncIterable<PipelineRequest>,
   sizes: number[] = [],
@@ -24,7 +23,7 @@ async function* responseAll(
 }
 
 describe('a pipeline', () => {
-  test('answers each operation with its own result', async () => {
+  test('returns the matching result for each operation', async () => {
     const responses = await node({ pipeline: (requests) => responseAll(requests) });
     await using pipeline = clientOf([responses]).pipeline();
     const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`);
@@ -32,7 +31,7 @@ describe('a pipeline', () => {
     expect(results.map((result) => result.state === 'found' && result.value.text())).toEqual(keys);
   });
 
-  test('sends what was asked for in one turn as one message, and at most 1,000 in one', async () => {
+  test('sends the operations of one event-loop iteration as one message of at most 1,000', async () => {
     const sizes: number[] = [];
     const responses = await node({ pipeline: (requests) => responseAll(requests, sizes) });
     const client = clientOf([responses]);
@@ -44,7 +43,7 @@ describe('a pipeline', () => {
     expect(sizes).toEqual([1000, 1000, 500]);
   });
 
-  test('sends about 1 MiB in a message', async () => {
+  test('limits a message to about 1 MiB', async () => {
     const sizes: number[] = [];
     const responses = await node({ pipeline: (requests) => responseAll(requests, sizes) });
     await using pipeline = clientOf([responses]).pipeline();
@@ -55,7 +54,7 @@ describe('a pipeline', () => {
     expect(sizes).toEqual([3, 3, 1]);
   });
 
-  test('has no more under way than it is told to', async () => {
+  test('respects the in-flight limit', async () => {
     let underWay = 0;
     let most = 0;
     const slow = await node({
@@ -81,7 +80,7 @@ describe('a pipeline', () => {
     expect(most).toBe(7);
   });
 
-  test('sends what has no answer again when the stream breaks, with the same request ids', async () => {
+  test('retries pending operations with the same request IDs when the stream breaks', async () => {
     const ids: string[][] = [];
     const idsOf = ({ operations }: PipelineRequest): string[] =>
       operations.map(({ op }) =>
@@ -105,12 +104,12 @@ describe('a pipeline', () => {
     await Promise.all(Array.from({ length: 5 }, () => pipeline.put('b', 'k', 'v')));
     const again = ids.slice(1).flat().sort();
     const first = (ids[0] as string[]).slice();
-    // The answer to the first may have been lost with the connection.
+    // The first response may have been lost with the connection.
     expect(again.length).toBeGreaterThanOrEqual(4);
     for (const id of again) expect(first).toContain(id);
   });
 
-  test('tells of an item that failed, and of no other', async () => {
+  test('fails only the item that failed', async () => {
     const rejects = await node({
       pipeline: async function* (requests) {
         for await (const { operations } of requests) {
@@ -143,7 +142,7 @@ describe('a pipeline', () => {
     await first;
   });
 
-  test('gives up when time is over: unknown if it was sent', async () => {
+  test('times out with an unknown outcome if the write was sent', async () => {
     const silent = await node({
       pipeline: async function* (requests) {
         for await (const _ of requests) yield { results: [] };
@@ -154,7 +153,7 @@ describe('a pipeline', () => {
     expect(error).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'UNKNOWN' });
   });
 
-  test('gives up when its caller does: not applied if it waited for its turn', async () => {
+  test('cancels a queued write as not applied', async () => {
     const silent = await node({
       pipeline: async function* (requests) {
         for await (const _ of requests) yield { results: [] };
@@ -169,7 +168,7 @@ describe('a pipeline', () => {
     expect(await first).toMatchObject({ outcome: 'UNKNOWN' });
   });
 
-  test('fails what has no token, and goes on when there is one', async () => {
+  test('fails operations while there is no token, and recovers afterward', async () => {
     const responses = await node({ pipeline: (requests) => responseAll(requests) });
     const cause = new Error('the file is gone');
     let isGone = true;
@@ -178,7 +177,7 @@ describe('a pipeline', () => {
       return 'secret';
     };
     await using pipeline = clientOf([responses], { token }).pipeline({ inFlight: 1 });
-    // The first waits for a connection, the others for their turn: so many that none may begin within the end of another.
+    // The first operation waits for a connection. Queue enough others to overflow the stack if they failed recursively.
     const errors = await Promise.all(
       Array.from({ length: 2500 }, () => failureOf(pipeline.put('b', 'k', 'v', { timeoutMs: 60_000 }))),
     );
@@ -188,7 +187,7 @@ describe('a pipeline', () => {
     expect(await pipeline.get('b', 'k')).toMatchObject({ state: 'found' });
   });
 
-  test('passes on that the node does not know the caller when there is no other token', async () => {
+  test('reports UNAUTHENTICATED when there is no new token', async () => {
     const rejects = await node({
       pipeline: async function* (requests) {
         for await (const { operations } of requests) {
@@ -207,20 +206,20 @@ describe('a pipeline', () => {
     expect(error).toMatchObject({ code: 'UNAUTHENTICATED', message: 'who is it?' });
   });
 
-  test('refuses a value that would end the stream for all', async () => {
+  test('rejects a value that would end the stream', async () => {
     await using pipeline = clientOf([nobody]).pipeline();
     const error = await failureOf(pipeline.put('b', 'k', Buffer.alloc(5_000_000)));
     expect(error).toMatchObject({ reason: 'TOO_LARGE', outcome: 'NOT_APPLIED', attempts: 0 });
     expect(error.detail?.field).toBe('value.data');
   });
 
-  test('fails when nobody can be reached', async () => {
+  test('fails when no node is reachable', async () => {
     await using pipeline = clientOf([nobody]).pipeline();
     const error = await failureOf(pipeline.put('b', 'k', 'v'));
     expect(error).toMatchObject({ code: 'UNAVAILABLE', outcome: 'NOT_APPLIED', attempts: 4 });
   });
 
-  test('closes when no operation is left, though the node does not end the stream', async () => {
+  test('closes once idle, even if the node does not end the stream', async () => {
     let cancelled = 0;
     const endless = await node({
       pipeline: async function* (requests, { signal }) {
@@ -244,7 +243,7 @@ describe('a pipeline', () => {
     await expect.poll(() => cancelled).toBe(2);
   });
 
-  test('closes with its client, when all are answered', async () => {
+  test('closes with its client after all operations complete', async () => {
     let isEnded = false;
     const responses = await node({
       pipeline: async function* (requests) {
@@ -263,7 +262,7 @@ describe('a pipeline', () => {
     await expect.poll(() => isEnded).toBe(true);
   });
 
-  test('closes when all are answered, and takes no more', async () => {
+  test('closes after all operations complete, and rejects new ones', async () => {
     const responses = await node({ pipeline: (requests) => responseAll(requests) });
     const pipeline = clientOf([responses]).pipeline();
     let responded = 0;

@@ -17,7 +17,7 @@ test('the snippets and examples compile in a strict project', async () => {
   const snippets = [...readme.matchAll(/^```(?:ts|js)\n(.*?)^```$/gms)].map(([, code = '']) => code);
   expect(snippets.length).toBeGreaterThan(5);
   const examples = readdirSync(join(client, 'examples'));
-  // Below the client, because a package finds itself by its name only there.
+  // Use a directory inside the package, because only there can it import itself by name.
   const folder = mkdtempSync(join(client, '.snippets-'));
   try {
     const files = [

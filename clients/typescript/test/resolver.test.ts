@@ -6,12 +6,12 @@ import { assertResolver, checkResolver } from '../src/testing.ts';
 const sets = fc.array(fc.string({ maxLength: 3 }), { maxLength: 4 }).map((items) => Value.json(items));
 const numbers = fc.integer({ min: 0, max: 5 }).map((number) => Value.json(number));
 
-/** The numbers of all versions that hold one. */
+/** Returns the numbers in the versions that have a value. */
 function numbersOf(versions: Parameters<Resolver>[0]): number[] {
   return versions.flatMap((version) => (version.kind === 'value' ? [version.value.json<number>()] : []));
 }
 
-describe('the resolvers that come with the client keep the laws', () => {
+describe('the built-in resolvers satisfy the laws', () => {
   test('lastWriter', () => {
     expect(checkResolver(lastWriter, numbers)).toEqual({ kind: 'passed', runs: 1200 });
   });

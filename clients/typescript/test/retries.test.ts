@@ -18,8 +18,8 @@ const timeout = {
   safeToRetry: true,
 };
 
-describe('what is sent again', () => {
-  test('a transient failure, with the same request id', async () => {
+describe('the client retries', () => {
+  test('a transient failure, with the same request ID', async () => {
     const ids: string[] = [];
     const fails = await node({
       put: (request, context) => {
@@ -35,7 +35,7 @@ describe('what is sent again', () => {
     expect(ids[0]).toHaveLength(32);
   });
 
-  test('through the other endpoint', async () => {
+  test('on another endpoint', async () => {
     let rejected = 0;
     const draining = await node({
       get: (_, context) => {
@@ -50,11 +50,11 @@ describe('what is sent again', () => {
     const client = clientOf([draining, healthy]);
     for (let i = 0; i < 10; i++) expect(await client.get('b', 'k')).toMatchObject({ state: 'found' });
     expect(rejected).toBeGreaterThan(0);
-    // Never twice in one operation: there is another endpoint.
+    // No operation hits this node twice, because there is another endpoint.
     expect(rejected).toBeLessThanOrEqual(10);
   });
 
-  test('no more often than the caller allows; the error tells how often', async () => {
+  test('up to the attempt limit, and reports the number of attempts', async () => {
     let calls = 0;
     const fails = await node({
       put: (_, context) => {
@@ -77,7 +77,7 @@ describe('what is sent again', () => {
     expect(error.requestId).toHaveLength(16);
   });
 
-  test('not what another attempt cannot change', async () => {
+  test('no permanent failure', async () => {
     let calls = 0;
     const exists = await node({
       put: (_, context) => {
@@ -96,7 +96,7 @@ describe('what is sent again', () => {
     expect(Buffer.from(error.detail?.context?.bytes ?? []).toString()).toBe('seen');
   });
 
-  test('not before the time that the server asks for', async () => {
+  test('only after the delay that the server requests', async () => {
     const times: number[] = [];
     const busy = await node({
       get: (_, context) => {
@@ -113,7 +113,7 @@ describe('what is sent again', () => {
     expect((times[1] as number) - (times[0] as number)).toBeGreaterThanOrEqual(295);
   });
 
-  test('what was under way on a connection that broke', async () => {
+  test('a call that was in flight on a broken connection', async () => {
     const ids: string[] = [];
     const breaks: FakeNode = await node({
       put: (request) => {
@@ -129,21 +129,21 @@ describe('what is sent again', () => {
     expect(ids[0]).toBe(ids[1]);
   });
 
-  test('what a node resets, through the other endpoint', async () => {
+  test('a call that a node resets, on another endpoint', async () => {
     const resets = await resettingNode();
     const client = clientOf([resets, await node({ get: () => found('here') })]);
     while (resets.resets === 0) expect(await client.get('b', 'k')).toMatchObject({ state: 'found' });
   });
 });
 
-test('a call that a node resets is not one that the caller cancelled', async () => {
+test('a reset call without reporting it as canceled', async () => {
   const resets = await resettingNode();
   const error = await failureOf(clientOf([resets]).put('b', 'k', 'v'));
   expect(error).toMatchObject({ name: 'KindredError', code: 'UNAVAILABLE', outcome: 'UNKNOWN', attempts: 4 });
 });
 
-describe('what became of the write', () => {
-  test('once unknown stays unknown', async () => {
+describe('the write outcome', () => {
+  test('stays unknown once it is unknown', async () => {
     let calls = 0;
     const node1 = await node({
       put: (_, context) => {
@@ -160,7 +160,7 @@ describe('what became of the write', () => {
     expect(error).toMatchObject({ reason: 'KEY_EXISTS', outcome: 'UNKNOWN', attempts: 2 });
   });
 
-  test('unknown without a detail', async () => {
+  test('is unknown without a detail', async () => {
     const breaks: FakeNode = await node({
       put: () => {
         breaks.cut();
@@ -176,7 +176,7 @@ describe('what became of the write', () => {
     });
   });
 
-  test('not applied when no connection could be made', async () => {
+  test('is not applied if no connection could be made', async () => {
     const error = await failureOf(clientOf([nobody]).put('b', 'k', 'v'));
     expect(error).toMatchObject({
       code: 'UNAVAILABLE',
@@ -186,12 +186,12 @@ describe('what became of the write', () => {
     });
   });
 
-  test('none for reads', async () => {
+  test('is none for reads', async () => {
     const error = await failureOf(clientOf([nobody]).get('b', 'k'));
     expect(error).toMatchObject({ code: 'UNAVAILABLE', outcome: 'NONE', requestId: undefined });
   });
 
-  test('not applied when arguments are refused here', async () => {
+  test('is not applied if the client rejects the arguments', async () => {
     const client = clientOf([nobody]);
     const context = Context.parse('AAAA');
     const both = await failureOf(client.put('b', 'k', 'v', { context, blind: 'REJECT' }));
@@ -203,7 +203,7 @@ describe('what became of the write', () => {
 });
 
 describe('endpoints', () => {
-  test('take turns', async () => {
+  test('are used round-robin', async () => {
     const counts = [0, 0, 0];
     const nodes = await Promise.all(
       counts.map((_, place) =>
@@ -216,14 +216,14 @@ describe('endpoints', () => {
       ),
     );
     const client = clientOf(nodes);
-    // Until all are connected the first ones take the turns of the others.
+    // Until all endpoints are connected, the first ones get more than their share.
     while (counts.some((count) => count === 0)) await client.get('b', 'k');
     counts.fill(0);
     for (let i = 0; i < 30; i++) await client.get('b', 'k');
     expect(counts).toEqual([10, 10, 10]);
   });
 
-  test('that are broken are passed over', async () => {
+  test('are skipped while they are broken', async () => {
     const healthy = await node({ get: () => found('x') });
     const client = clientOf([nobody, healthy, '127.0.0.1:2']);
     for (let i = 0; i < 20; i++) {
@@ -231,7 +231,7 @@ describe('endpoints', () => {
     }
   });
 
-  test('get the token', async () => {
+  test('receive the token', async () => {
     const seen: (string | undefined)[] = [];
     const asks = await node({
       get: (_, context) => {
@@ -246,7 +246,7 @@ describe('endpoints', () => {
   });
 });
 
-test('a token that cannot be had is a failure that tells what became of the write', async () => {
+test('a failing token function reports the write outcome', async () => {
   const cause = new Error('the file is gone');
   let asked = 0;
   const token = (): string => {
@@ -259,24 +259,24 @@ test('a token that cannot be had is a failure that tells what became of the writ
   const client = clientOf([fails], { token });
   const written = await failureOf(client.put('b', 'k', 'v'));
   expect(written).toMatchObject({ code: 'UNAUTHENTICATED', outcome: 'UNKNOWN', attempts: 2, cause });
-  expect(written.message).toBe('no token: the file is gone');
+  expect(written.message).toBe('cannot get a token: the file is gone');
   const scanned = await failureOf(client.count('b'));
   expect(scanned).toMatchObject({ code: 'UNAUTHENTICATED', outcome: 'NONE', attempts: 1, cause });
   const watched = await failureOf(client.watchTopology().next());
   expect(watched).toMatchObject({ code: 'UNAUTHENTICATED', outcome: 'NONE', attempts: 1, cause });
 });
 
-test('a token does not leave this machine in plain text', () => {
+test('a token does not leave this machine in plaintext', () => {
   const client = (endpoint: string, options: ClientOptions): void => new Client([endpoint], options).close();
   for (const near of ['127.0.0.1:1', 'LocalHost:1', '[::1]:1']) client(near, { token: 'secret' });
   for (const far of ['0.0.0.0:1', '127.0.0.1.example:1', 'localhost.example:1'])
-    expect(() => client(far, { token: 'secret' })).toThrow(`on its way to ${far}: connect with tls`);
+    expect(() => client(far, { token: 'secret' })).toThrow(`to ${far} in plaintext: connect with tls`);
   client('0.0.0.0:1', {});
   client('0.0.0.0:1', { token: 'secret', tls: {} });
 });
 
-describe('time and cancellation', () => {
-  test('one time for all attempts, told to the server', async () => {
+describe('timeouts and cancellation', () => {
+  test('all attempts share one deadline, which is sent to the server', async () => {
     const timeouts: number[] = [];
     const silent = await node({
       get: (_, context) => {
@@ -290,12 +290,12 @@ describe('time and cancellation', () => {
     expect(error).toMatchObject({
       code: 'DEADLINE_EXCEEDED',
       attempts: 2,
-      message: 'no answer within 400 ms',
+      message: 'no response within 400 ms',
     });
     expect(performance.now() - started).toBeGreaterThanOrEqual(395);
   });
 
-  test('a write that is cancelled while under way is unknown', async () => {
+  test('a write that is canceled in flight is unknown', async () => {
     const controller = new AbortController();
     const silent = await node({
       put: () => {
@@ -308,12 +308,12 @@ describe('time and cancellation', () => {
     expect(error.cause).toEqual(new Error('the user left'));
   });
 
-  test('a write that is cancelled before is not applied', async () => {
+  test('a write that is canceled before it is sent is not applied', async () => {
     const error = await failureOf(clientOf([nobody]).put('b', 'k', 'v', { signal: AbortSignal.abort() }));
     expect(error).toMatchObject({ name: 'AbortError', outcome: 'NOT_APPLIED' });
   });
 
-  test('nothing begins on a client that is closed', async () => {
+  test('a closed client rejects operations', async () => {
     const client = clientOf([nobody]);
     client.close();
     const error = await failureOf(client.put('b', 'k', 'v'));

@@ -18,7 +18,7 @@ const golden: Vectors = JSON.parse(
   readFileSync(new URL('../../../test/golden/key-tokens.json', import.meta.url), 'utf8'),
 );
 
-test('tokens and partitions are those that every language computes', async () => {
+test('tokens and partitions match the cross-language test vectors', async () => {
   const hash64 = await loadHash64();
   const bits = Math.log2(golden.partitions);
   expect(golden.vectors.length).toBeGreaterThanOrEqual(1000);
@@ -29,14 +29,14 @@ test('tokens and partitions are those that every language computes', async () =>
   }
 });
 
-test('all keys of a group have its token', async () => {
+test('all keys of a group share its token', async () => {
   const hash64 = await loadHash64();
   for (const { bucket, group, token } of golden.groups)
     for (const key of ['a', 'b']) expect(tokenText(tokenOf(hash64, `${bucket}/${group}`, key))).toBe(token);
 });
 
 const nodes = ['n1', 'n2', 'n3'].map((id, i) => ({ id, address: `10.0.0.${i + 1}:7400` }));
-/** Two partitions, two homes each. */
+/** Two partitions with two replicas each. */
 const placement = GetPlacementResponse.fromPartial({
   topologyEpoch: 5,
   hash: 'xxh64',
@@ -46,7 +46,7 @@ const placement = GetPlacementResponse.fromPartial({
   homes: [0, 1, 2, 0],
 });
 
-test('the homes of a key are those of its partition, best first', async () => {
+test('a key has the replicas of its partition, in order of preference', async () => {
   const table = (await PlacementTable.of(placement)) as PlacementTable;
   for (const { bucket, key, token, partition } of golden.vectors.slice(0, 100)) {
     const upper = partition >= golden.partitions / 2;
@@ -56,12 +56,12 @@ test('the homes of a key are those of its partition, best first', async () => {
   }
 });
 
-test('one partition has no bits', async () => {
+test('supports a single partition with zero bits', async () => {
   const hash64 = await loadHash64();
   expect(partitionOf(tokenOf(hash64, 'b', 'k'), 0)).toBe(0);
 });
 
-test('a table that cannot be read is none', async () => {
+test('ignores an unsupported table', async () => {
   expect(await PlacementTable.of({ ...placement, hash: 'murmur3' })).toBeUndefined();
   expect(await PlacementTable.of({ ...placement, homes: [0, 1, 2] })).toBeUndefined();
   expect(await PlacementTable.of({ ...placement, homes: [0, 1, 2, 3] })).toBeUndefined();

@@ -22,7 +22,7 @@ function page(rows: readonly string[], resumeToken: string, done = false): ScanR
   });
 }
 
-/** The keys that a scan gives until it ends or fails. */
+/** Collects the keys of a scan until it ends or fails. */
 async function textsOf(
   rows: AsyncIterable<{ readonly text: string }>,
   into: string[] = [],
@@ -32,7 +32,7 @@ async function textsOf(
 }
 
 describe('a scan', () => {
-  test('goes on through another node behind what has come', async () => {
+  test('resumes on another node after the last key received', async () => {
     const requests: ScanRequest[] = [];
     const nodes = [
       async function* (request: ScanRequest, context: CallContext) {
@@ -47,7 +47,7 @@ describe('a scan', () => {
       },
     ];
     let calls = 0;
-    // Whichever is asked first breaks off.
+    // The node that is called first interrupts the scan.
     const scan = (request: ScanRequest, context: CallContext): AsyncIterable<ScanResponse> =>
       (nodes[calls++] ?? expect.fail('a third call'))(request, context);
     const client = clientOf([await node({ scan }), await node({ scan })], {
@@ -64,7 +64,7 @@ describe('a scan', () => {
     expect(await textsOf(keys)).toEqual([]);
   });
 
-  test('goes on through another node when one resets it', async () => {
+  test('resumes on another node after a stream reset', async () => {
     const resets = await resettingNode(ScanResponse.encode(page([], 'behind a')).finish());
     const healthy = await node({
       scan: async function* ({ resumeToken }) {
@@ -78,7 +78,7 @@ describe('a scan', () => {
     }
   });
 
-  test('that is left has a token that leaves nothing out, and its call ends', async () => {
+  test('ends its call when the loop exits, with a resume token that skips nothing', async () => {
     const { promise: ended, resolve: end } = Promise.withResolvers<void>();
     const scan = async function* (_: ScanRequest, context: CallContext): AsyncGenerator<ScanResponse> {
       context.signal.addEventListener('abort', () => end());
@@ -92,7 +92,7 @@ describe('a scan', () => {
     await ended;
   });
 
-  test('may have any time to connect', async () => {
+  test('accepts any connection timeout', async () => {
     const scan = async function* (): AsyncGenerator<ScanResponse> {
       yield page(['a'], 'behind a', true);
     };
@@ -125,7 +125,7 @@ describe('a scan', () => {
     expect(() => clientOf(['127.0.0.1:1']).scan('b', { limit: 0 })).toThrow('limit: must be');
   });
 
-  test('fails at once where trying again is of no use, and else when time is over', async () => {
+  test('fails immediately on a permanent error, and otherwise at the timeout', async () => {
     let calls = 0;
     const scan = async function* (request: ScanRequest, context: CallContext): AsyncGenerator<ScanResponse> {
       calls++;
@@ -152,7 +152,7 @@ describe('a scan', () => {
     expect(late.attempts).toBeGreaterThan(1);
   });
 
-  test('counts, and tells what keys hold', async () => {
+  test('counts keys and yields their states', async () => {
     const merged = Version.fromPartial({
       body: { $case: 'merged', value: MergedValue.create({ count: '3' }) },
     });
@@ -172,7 +172,7 @@ describe('a scan', () => {
 });
 
 describe('a watch', () => {
-  test('tells changes, gaps and that it is in step, and goes on with its token', async () => {
+  test('yields change, gap and synced events, and resumes with its token', async () => {
     const requests: WatchRequest[] = [];
     const watch = async function* (
       request: WatchRequest,
@@ -225,7 +225,7 @@ describe('a watch', () => {
   });
 });
 
-describe('a watch of the topology', () => {
+describe('a topology watch', () => {
   test('ends with its signal, and with its client', async () => {
     const stop = new AbortController();
     const watchTopology = async function* (): AsyncGenerator<WatchTopologyResponse> {

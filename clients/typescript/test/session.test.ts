@@ -5,14 +5,14 @@ import { updateKey } from '../src/update.ts';
 import { failureOf } from './support/fixtures.ts';
 import { MemoryKey } from './support/memory-key.ts';
 
-/** A client of keys in memory that tells what contexts it was given. */
+/** An in-memory client that records the contexts it receives. */
 class RecordingClient implements Pick<SessionClient, 'get' | 'put' | 'update'> {
   readonly keys = new Map<string, MemoryKey>();
   readonly given: string[] = [];
   underWay = 0;
   mostUnderWay = 0;
   readonly timeoutsMs: (number | undefined)[] = [];
-  /** What an operation waits for. */
+  /** Every operation awaits this before it responds. */
   beforeResponse: () => Promise<void> = () => new Promise((resolve) => setImmediate(resolve));
 
   get(_: string, name: string, options: GetOptions = {}) {
@@ -52,7 +52,7 @@ function sessionOn(client: RecordingClient, keysMax?: number): Session {
   return new Session(client as unknown as SessionClient, { keysMax }, { timeoutMs: 60_000, attempts: 1 });
 }
 
-test('reads and writes carry what the last answer covered', async () => {
+test('reads and writes carry the context of the last response', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   await session.put('b', 'k', 'one');
@@ -63,7 +63,7 @@ test('reads and writes carry what the last answer covered', async () => {
   expect(client.keys.get('k')?.texts).toEqual(['three']);
 });
 
-test('operations on one key go one after the other, those on others at once', async () => {
+test('serializes operations on one key, and runs other keys concurrently', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   await Promise.all([1, 2, 3].map((value) => session.put('b', 'k', String(value))));
@@ -73,7 +73,7 @@ test('operations on one key go one after the other, those on others at once', as
   expect(client.mostUnderWay).toBe(3);
 });
 
-test('an operation that waits for its turn ends with its time and its signal, and lets nobody overtake', async () => {
+test('a queued operation honors its timeout and signal without breaking the order', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   const { promise: responded, resolve: response } = Promise.withResolvers<void>();
@@ -91,11 +91,11 @@ test('an operation that waits for its turn ends with its time and its signal, an
   await Promise.all([first, last]);
   expect(client.given).toEqual(['put -', 'put [1]']);
   expect(client.mostUnderWay).toBe(1);
-  // It has waited for as long as the late one had time.
+  // Its timeout was reduced by the time that it spent in the queue.
   expect(client.timeoutsMs[1]).toBeLessThan(60_000);
 });
 
-test('a failure ends the turn and forgets nothing', async () => {
+test('a failure unblocks the queue and keeps the context', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   await session.put('b', 'k', 'one');
@@ -110,7 +110,7 @@ test('a failure ends the turn and forgets nothing', async () => {
   expect(client.given.at(-1)).toBe('get [1]');
 });
 
-test('an update that ends in a conflict after its write is remembered', async () => {
+test('remembers the context of an update that fails with a conflict after its write', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   const key = new MemoryKey();
@@ -127,7 +127,7 @@ test('an update that ends in a conflict after its write is remembered', async ()
   expect(key.texts).toEqual(['merged']);
 });
 
-test('the key used longest ago is forgotten first', async () => {
+test('evicts the least recently used key first', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client, 2);
   for (const key of ['a', 'b', 'a', 'c']) await session.put('b', key, 'v');
@@ -137,7 +137,7 @@ test('the key used longest ago is forgotten first', async () => {
   expect(client.given.map((one) => one !== 'get -')).toEqual([true, false]);
 });
 
-test('an empty bucket is the default one, and a text its UTF-8', async () => {
+test('treats an empty bucket as the default, and a string key as its UTF-8 bytes', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
   await session.put('', 'é', 'v');

@@ -30,7 +30,7 @@ function add(item: string): (current: Value | undefined) => Value {
 }
 
 describe('an update', () => {
-  test('reads all there is, whatever the client is told of other reads', async () => {
+  test('reads all versions and their data, regardless of the read defaults', async () => {
     const requests: GetRequest[] = [];
     const full = await node({
       get: (request) => {
@@ -50,14 +50,14 @@ describe('an update', () => {
     ]);
   });
 
-  test('writes what the function makes of the value, with the context of the read', async () => {
+  test('writes the result of the function with the context of the read', async () => {
     const key = new MemoryKey();
     expect((await update(key, () => 'one')).value?.text()).toBe('one');
     expect((await update(key, (current) => `${current?.text()} two`)).value?.text()).toBe('one two');
     expect(key.texts).toEqual(['one two']);
   });
 
-  test('deletes, or leaves the key as it is', async () => {
+  test('deletes the key or leaves it unchanged', async () => {
     const key = new MemoryKey();
     await update(key, () => 'one');
     const kept = await update(key, () => undefined);
@@ -75,7 +75,7 @@ describe('an update', () => {
     expect(key.texts).toEqual(['["bread","eggs","tea"]']);
   });
 
-  test('refuses siblings that nobody resolves, with what it takes to resolve them', async () => {
+  test('fails on siblings without a resolver, and returns the versions and context', async () => {
     const key = new MemoryKey();
     key.race('a', 'b');
     const error = await update(key, () => 'c').catch((thrown: unknown) => thrown);
@@ -87,7 +87,7 @@ describe('an update', () => {
     expect(key.texts).toEqual(['c']);
   });
 
-  test('resolves what raced with its own write', async () => {
+  test('resolves writes that were concurrent with its own', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => {
       if (key.writes === 0) key.race('["theirs"]');
@@ -98,7 +98,7 @@ describe('an update', () => {
     expect(key.texts).toEqual(['["ours","theirs"]']);
   });
 
-  test('leaves the rest to a writer that has merged its value', async () => {
+  test('stops once another writer has merged its value', async () => {
     const key = new MemoryKey();
     const others = {
       put: key.put.bind(key),
@@ -122,14 +122,14 @@ describe('an update', () => {
     expect(key.writes).toBe(2);
   });
 
-  test('succeeds among many that race, and together they leave one version', async () => {
+  test('succeeds among many concurrent updates, which leave one version', async () => {
     const key = new MemoryKey();
     const items = Array.from({ length: 32 }, (_, place) => `item ${place}`);
     await Promise.all(items.map((item) => update(key, add(item), { resolver: jsonSetUnion })));
     expect(key.texts).toEqual([JSON.stringify(items.sort())]);
   });
 
-  test('succeeds when time runs out while others still race its value', async () => {
+  test('succeeds if the timeout elapses while siblings remain', async () => {
     const key = new MemoryKey();
     let other = 0;
     key.beforeWrite = () => key.race(`["theirs ${other++}"]`);
@@ -139,12 +139,12 @@ describe('an update', () => {
     expect(versionsHeld).toBeGreaterThan(1);
   });
 
-  test('is done when the server cannot tell what raced with its write', async () => {
+  test('finishes if the server does not know the number of versions', async () => {
     const key = new MemoryKey();
     const hinted = {
       put: async (value: ValueLike, options: PutOptions): Promise<WriteResult> => ({
         ...(await key.put(value, options)),
-        // Only hints of it are kept, because no replica is up.
+        // No replica is up, so the write is stored only as hints.
         versionsHeld: 0,
       }),
       delete: key.delete.bind(key),
@@ -157,14 +157,14 @@ describe('an update', () => {
     expect(await updateKey(hinted, add('ours'), options)).toMatchObject({ versionsHeld: 0 });
   });
 
-  test('leaves what raced with its own write to others, without a resolver', async () => {
+  test('leaves the siblings of its write unresolved without a resolver', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => key.race('theirs');
     expect(await update(key, () => 'ours')).toMatchObject({ versionsHeld: 2 });
     expect(key.texts.sort()).toEqual(['ours', 'theirs']);
   });
 
-  test('calls the function again when its write certainly was not applied', async () => {
+  test('calls the function again when its write was definitely not applied', async () => {
     const key = new MemoryKey();
     let rejections = 2;
     key.beforeWrite = () => {
@@ -185,7 +185,7 @@ describe('an update', () => {
     expect(calls).toBe(1);
   });
 
-  test('gives up after so many attempts, and says that its value is written', async () => {
+  test('gives up after updateAttempts, and reports the outcome APPLIED', async () => {
     const key = new MemoryKey();
     let other = 0;
     key.beforeWrite = () => key.race(`["theirs ${other++}"]`);
@@ -197,7 +197,7 @@ describe('an update', () => {
     expect(key.writes).toBe(3);
   });
 
-  test('gives up after so many lost races, with what it read last', async () => {
+  test('gives up after updateAttempts lost races, and returns the last read', async () => {
     const key = new MemoryKey();
     key.race('theirs');
     key.beforeWrite = () => {
@@ -210,10 +210,10 @@ describe('an update', () => {
     expect((error as Error).cause).toMatchObject({ reason: 'TOO_MANY_SIBLINGS' });
   });
 
-  test('says that its value is written when the resolver throws then', async () => {
+  test('reports APPLIED if the resolver throws after the write', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => key.race('theirs');
-    // Of a kind that would be a lost race, had the write itself met it.
+    // This error would count as a lost race if the write itself had thrown it.
     const problem = rejection('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
     let calls = 0;
     const error = await update(key, () => `call ${++calls}`, {
@@ -231,7 +231,7 @@ describe('an update', () => {
     expect(key.texts).toEqual(['merged']);
   });
 
-  test('says that its value is written when resolving fails otherwise', async () => {
+  test('reports APPLIED if resolution fails for another reason', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => {
       if (key.writes > 0) throw rejection('BUCKET_UNKNOWN', 'NOT_APPLIED');

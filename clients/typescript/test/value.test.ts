@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { Client, Context, Value } from '../src/index.ts';
 
 describe('a value', () => {
-  test('is what it was made of', () => {
+  test('keeps its content and attributes', () => {
     expect(new Value('é').data).toEqual(Uint8Array.of(0xc3, 0xa9));
     expect(new Value(Uint8Array.of(0x68, 0x69)).text()).toBe('hi');
     const json = Value.json({ n: [1] }, { by: 'Ann' });
@@ -11,7 +11,7 @@ describe('a value', () => {
     expect(Value.of(json)).toBe(json);
   });
 
-  test('equals another of the same bytes, content type and metadata', () => {
+  test('equals a value with the same bytes, content type and metadata', () => {
     const value = new Value('v', { contentType: 'a/b', metadata: { x: '1', y: '2' } });
     expect(value.equals(new Value('v', { contentType: 'a/b', metadata: { y: '2', x: '1' } }))).toBe(true);
     for (const other of [
@@ -24,19 +24,19 @@ describe('a value', () => {
     }
   });
 
-  test('is not made of what is neither bytes nor text', () => {
+  test('rejects content that is neither bytes nor a string', () => {
     expect(() => Value.of({ a: 1 } as unknown as string)).toThrow(TypeError);
   });
 });
 
-test('a context goes through text and JSON', () => {
+test('a context round-trips through text and JSON', () => {
   const context = Context.fromBytes(Uint8Array.of(1, 254, 255));
   expect(`${context}`).toBe('Af7_');
   expect(Context.parse(JSON.parse(JSON.stringify({ context })).context).equals(context)).toBe(true);
   expect(Context.parse('AAAA').equals(context)).toBe(false);
 });
 
-test('a client needs addresses', () => {
+test('a client requires valid addresses', () => {
   expect(() => new Client([])).toThrow(TypeError);
   expect(() => new Client(['localhost'])).toThrow('"localhost" must be host:port');
   expect(() => new Client(['http://localhost:7400'])).toThrow(TypeError);

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { pause } from '../src/waiting.ts';
 
-test('a pause that is too long for a timer is not over at once', async () => {
+test('a pause longer than the timer limit does not end immediately', async () => {
   const controller = new AbortController();
   const { signal } = controller;
   const pauses = [2 ** 31, Number.POSITIVE_INFINITY, 20].map((milliseconds) =>
@@ -12,7 +12,7 @@ test('a pause that is too long for a timer is not over at once', async () => {
   await Promise.all(pauses);
 });
 
-test('a pause whose end has passed asks for no negative time, of which Node would warn on stderr', async () => {
+test('a negative pause is clamped, so that Node prints no warning', async () => {
   const timers = vi.spyOn(globalThis, 'setTimeout');
   await pause(-612, new AbortController().signal);
   const delays = timers.mock.calls.map(([, milliseconds]) => milliseconds);

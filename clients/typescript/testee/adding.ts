@@ -1,4 +1,4 @@
-/** Adds 1 to exact counters over and over, because a message for each addition would cost more than the addition. */
+/** Increments exact counters in a loop, because a runner message for each addition would cost more than the addition. */
 
 import { type Client, type Counter, KindredError } from '../src/index.ts';
 import { bytes, type Json } from './json.ts';
@@ -22,7 +22,7 @@ export class Adding {
     return {};
   }
 
-  /** Answers when nothing is in progress any more. */
+  /** Stops adding, and responds once nothing is in flight. */
   async end(request: Json): Promise<Json> {
     const adder = this.#adders.get(request['adder']);
     if (adder === undefined) throw new Error(`no adder "${request['adder']}"`);
@@ -39,7 +39,7 @@ async function addInTurn(counter: Counter, adder: Adder): Promise<void> {
       adder.acknowledged++;
     } catch (error) {
       if (!(error instanceof KindredError)) throw error;
-      // NONE: it counts, and its value could not be read.
+      // NONE means that the addition was counted, but the value couldn't be read.
       if (error.outcome === 'NONE') adder.acknowledged++;
       else if (error.outcome === 'UNKNOWN') adder.unknown++;
     }

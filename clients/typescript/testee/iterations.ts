@@ -1,4 +1,4 @@
-/** Scans and watches that the runner has begun, and takes from as it likes. */
+/** The scans and watches that the runner has started and consumes on demand. */
 
 import type { Client, KeyState, WatchEvent } from '../src/index.ts';
 import { bytes, getResultJson, type Json, readOptions, UnknownRequest } from './json.ts';
@@ -6,7 +6,7 @@ import { bytes, getResultJson, type Json, readOptions, UnknownRequest } from './
 interface Iteration {
   readonly source: { readonly resumeToken: string };
   readonly items: AsyncIterator<Json>;
-  /** All that it has given. */
+  /** The items yielded so far. */
   readonly given: Json[];
 }
 
@@ -33,7 +33,7 @@ export class Iterations {
     return {};
   }
 
-  /** Waits for so many more items; without a number, for the end. Answers all that were given so far. */
+  /** Waits for the requested number of additional items, or else for the end. Returns all items so far. */
   async take(request: Json): Promise<Json> {
     const { source, items, given } = this.#named(request);
     const { count = Number.POSITIVE_INFINITY } = request;

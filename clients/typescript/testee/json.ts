@@ -1,4 +1,7 @@
-/** The conformance protocol's JSON for the types of the client: bytes are base64, 64-bit numbers decimal text. */
+/**
+ * Converts the client's types to and from the conformance protocol's JSON. Bytes are base64, and 64-bit numbers are decimal
+ * strings.
+ */
 
 import type { Mutation } from '../src/index.ts';
 import {
@@ -19,7 +22,7 @@ import type { Causality, Expiry, ReadOptions, TouchOptions, WriteOptions } from 
 // biome-ignore lint/suspicious/noExplicitAny: the runner's cases are checked by the runner
 export type Json = Readonly<Record<string, any>>;
 
-/** A request that the protocol does not have. */
+/** A request that the protocol doesn't define. */
 export class UnknownRequest extends Error {
   override readonly name = 'UnknownRequest';
 }

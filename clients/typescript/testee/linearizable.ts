@@ -1,4 +1,4 @@
-/** Writes under a condition, and locks. */
+/** Conditional writes and locks. */
 
 import type { Client, CompareResult, Condition, Lock } from '../src/index.ts';
 import {
@@ -37,7 +37,7 @@ export async function compareAndDelete(client: Client, request: Json, signal: Ab
   );
 }
 
-/** The locks of a run, by the names that the runner gives them. */
+/** The locks of a run, by the runner's names. */
 export class Locks {
   readonly #locks = new Map<string, Lock>();
 
@@ -58,7 +58,7 @@ export class Locks {
     return { held: this.#named(request).isHeld };
   }
 
-  /** Answers when the holder is told that the lock is lost. */
+  /** Responds when the holder learns that the lock is lost. */
   async lost(request: Json): Promise<Json> {
     const { signal } = this.#named(request);
     if (!signal.aborted) {

@@ -1,6 +1,6 @@
 /**
- * The program that clients/conformance talks to: a JSON request a line on stdin, a JSON answer a line on stdout, in any
- * order. It ends when stdin does.
+ * The program that clients/conformance drives. It reads one JSON request per line from stdin, and writes one JSON response per line
+ * to stdout, in any order. It exits when stdin closes.
  */
 
 import { createInterface } from 'node:readline';

@@ -1,4 +1,4 @@
-/** Changes a value that merges by itself, or reads it. */
+/** Changes or reads a CRDT. */
 
 import type { Client, Counter, DataTypeOptions } from '../src/index.ts';
 import { bytes, type Json, readOptions, UnknownRequest, value, valueJson, writeOptions } from './json.ts';
@@ -50,7 +50,7 @@ export async function merge(client: Client, request: Json, signal: AbortSignal):
 
 const exactCounters = new WeakMap<Client, Map<string, Counter>>();
 
-/** The same object each time, because the counter knows it. */
+/** Reuses the counter object, because it holds the writer's running total. */
 function exactCounter(client: Client, bucket: string, key: Uint8Array): Counter {
   const ofClient = exactCounters.get(client) ?? new Map<string, Counter>();
   exactCounters.set(client, ofClient);

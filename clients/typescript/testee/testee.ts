@@ -1,4 +1,4 @@
-/** Carries the requests of the conformance runner out with the client. */
+/** Executes the conformance runner's requests with the client. */
 
 import { readFileSync } from 'node:fs';
 import {
@@ -36,7 +36,7 @@ import { compareAndDelete, compareAndSet, Locks } from './linearizable.ts';
 import { merge } from './merge.ts';
 import { changeOf, resolverOf } from './updates.ts';
 
-/** What a secured test bed gives its clients. */
+/** The TLS settings of a secured test cluster. */
 const tls = tlsOf(process.env['KINDRED_CA'], process.env['KINDRED_CERT'], process.env['KINDRED_KEY']);
 
 function tlsOf(
@@ -50,10 +50,10 @@ function tlsOf(
 
 type Handler = (request: Json, signal: AbortSignal) => Promise<Json> | Json;
 
-/** What carries out an operation on one key: a client, a session or a pipeline. */
+/** A client, a session or a pipeline. */
 type Store = Pick<Client, 'get' | 'put' | 'delete' | 'touch'>;
 
-/** The clients of a conformance run, with their sessions and pipelines, by the names that the runner gives them. */
+/** The clients, sessions and pipelines of a conformance run, by the runner's names. */
 export class Testee {
   readonly #clients = new Map<string, Client>();
   readonly #sessions = new Map<string, Session>();
@@ -94,7 +94,7 @@ export class Testee {
     count: (request, signal) => count(this.#client(request), request, signal),
   };
 
-  /** The `ok` of the answer to a request. Throws what becomes its `error`. */
+  /** Returns the `ok` field of the response. A thrown error becomes its `error` field. */
   async handle(request: Json, signal: AbortSignal): Promise<Json> {
     const { op } = request;
     const handler = Object.hasOwn(this.#handlers, op) ? this.#handlers[op] : undefined;

@@ -1,4 +1,4 @@
-/** The functions and resolvers that the conformance protocol has names for. */
+/** The update functions and resolvers that the conformance protocol defines. */
 
 import { jsonSetUnion, lastWriter, type Resolver, type UpdateFunction, Value } from '../src/index.ts';
 import { type Json, UnknownRequest } from './json.ts';

@@ -1,4 +1,4 @@
-/** A node that answers as a test says: the real protocol over a real socket, and no store behind it. */
+/** A scripted node that speaks the real protocol over a real socket, but has no store. */
 
 import { connect, createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';
 import { type CallContext, createServer, type Server, ServerError, Status } from 'nice-grpc';
@@ -29,7 +29,7 @@ import {
   WatchServiceDefinition,
 } from '../../src/gen/kindred/v1/watch.ts';
 
-/** What a fake node does. What is left out answers UNIMPLEMENTED. */
+/** The handlers of a fake node. Omitted methods return UNIMPLEMENTED. */
 export interface Behaviour {
   readonly get?: (request: GetRequest, context: CallContext) => Promise<GetResponse> | GetResponse;
   readonly put?: (request: PutRequest, context: CallContext) => Promise<PutResponse> | PutResponse;
@@ -138,7 +138,7 @@ export function reject(
   throw new ServerError(code, message);
 }
 
-/** An answer to a get: this value. */
+/** Returns a get response with this value. */
 export function found(text: string): GetResponse {
   return GetResponse.fromPartial({
     state: GetResponse_State.STATE_FOUND,
@@ -150,7 +150,7 @@ export function found(text: string): GetResponse {
   });
 }
 
-/** An answer to a put. */
+/** Returns a successful put response. */
 export function stored(): PutResponse {
   return PutResponse.fromPartial({
     context: Buffer.from('context'),

@@ -1,4 +1,4 @@
-/** Fake nodes and clients that end with the test that made them. */
+/** Fake nodes and clients that are closed when their test ends. */
 
 import { afterEach } from 'vitest';
 import { Client, type ClientOptions, KindredError } from '../../src/index.ts';
@@ -14,21 +14,19 @@ afterEach(async () => {
   }
 });
 
-/** A fake node that ends with the test. */
 export async function node(behaviour: Behaviour): Promise<FakeNode> {
   const started = await FakeNode.start(behaviour);
   open.push(started);
   return started;
 }
 
-/** A node that ends with the test, and until then resets every stream. With a `message`, each call gets that first. */
+/** Starts a node that resets every stream, after sending `message` if there is one. */
 export async function resettingNode(message?: Uint8Array): Promise<ResettingNode> {
   const started = await ResettingNode.start(message);
   open.push(started);
   return started;
 }
 
-/** A client that is closed with the test. */
 export function clientOf(
   nodes: readonly (Pick<FakeNode, 'address'> | string)[],
   options: ClientOptions = {},
@@ -41,13 +39,13 @@ export function clientOf(
   return client;
 }
 
-/** Nobody listens there. */
+/** An address with no listener. */
 export const nobody = '127.0.0.1:1';
 
-/** The error that an operation fails with. */
+/** Returns the error that an operation fails with. */
 export async function failureOf(result: Promise<unknown>): Promise<KindredError> {
   const error = await result.then(
-    () => new Error('it succeeded'),
+    () => new Error('expected the operation to fail'),
     (thrown: unknown) => thrown,
   );
   if (!(error instanceof KindredError)) throw error;

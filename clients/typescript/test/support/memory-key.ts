@@ -1,4 +1,4 @@
-/** One key of a store in memory, with siblings: a context is the set of versions that it covers. */
+/** One in-memory key with siblings. A context is the set of versions that it covers. */
 
 import {
   Context,
@@ -18,17 +18,17 @@ import type { KeyOperations } from '../../src/update.ts';
 export class MemoryKey implements KeyOperations {
   #versions: Version[] = [];
   #lastCounter = 0;
-  /** Writes that came through {@link put} and {@link delete}. */
+  /** The number of writes through {@link put} and {@link delete}. */
   writes = 0;
-  /** Called before each of them; may throw. */
+  /** Called before each write. It may throw. */
   beforeWrite: () => void = () => undefined;
 
-  /** What is stored, as text. */
+  /** The stored values as text. */
   get texts(): string[] {
     return this.#versions.flatMap((version) => (version.kind === 'value' ? [version.value.text()] : []));
   }
 
-  /** Writes of somebody who has seen nothing. */
+  /** Adds concurrent writes that have no context. */
   race(...contents: readonly string[]): void {
     for (const content of contents) this.#add(Value.of(content));
   }
@@ -70,7 +70,7 @@ export class MemoryKey implements KeyOperations {
 
   #add(value: Value | undefined, covered: ReadonlySet<number> = new Set()): Version {
     this.#lastCounter += 1;
-    // An entry of a clock stands for all counters up to its own.
+    // A clock entry covers all counters up to its own.
     let counter = 0;
     while (covered.has(counter + 1)) counter += 1;
     const written = {

@@ -6,7 +6,6 @@ import type { AddressInfo } from 'node:net';
 
 export class ResettingNode {
   readonly address: string;
-  /** How many streams it has reset. */
   resets = 0;
   readonly #server: Http2Server;
 
@@ -15,7 +14,7 @@ export class ResettingNode {
     this.address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
 
-  /** With a `message`, each call gets that first. */
+  /** If there is a `message`, each call receives it before the reset. */
   static async start(message?: Uint8Array): Promise<ResettingNode> {
     const server = createServer();
     server.listen(0, '127.0.0.1');
@@ -40,7 +39,7 @@ export class ResettingNode {
     return node;
   }
 
-  /** Its clients are closed by then, and with them their connections. */
+  /** The node's clients must already be closed. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#server.close();
   }
