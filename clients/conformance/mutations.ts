@@ -1,12 +1,12 @@
 /**
- * Does the suite catch fish? A mutation is the server with one bug in what it tells its clients: a patch of its source, made
- * while Node loads it (mutate.ts). At least one case of the groups that it names must fail.
+ * Mutations test whether the conformance suite detects server bugs. Each one patches the server's source as Node loads it
+ * (mutate.ts), to introduce one client-visible bug. At least one case in the mutation's groups must fail.
  */
 
 import type { BrokenVersion } from '../../test/simulation/broken/broken-version.ts';
 
 export interface Mutation extends BrokenVersion {
-  /** Only these groups are played. */
+  /** The groups of cases to run. */
   readonly groups: readonly string[];
 }
 
@@ -17,8 +17,8 @@ const status = 'src/grpc-server/status.ts';
 export const mutations: readonly Mutation[] = [
   {
     name: 'wrong-code',
-    bug: 'an existing key is refused with ALREADY_EXISTS in place of FAILED_PRECONDITION',
-    repeats: 'servers that follow the word and not their documentation',
+    bug: 'an existing key is rejected with ALREADY_EXISTS instead of FAILED_PRECONDITION',
+    repeats: 'servers that choose a status code by its name instead of by their documentation',
     groups: ['blind modes'],
     patches: [
       {
@@ -30,7 +30,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'detail-missing',
-    bug: 'failures of unary calls come without an ErrorDetail',
+    bug: 'failed unary calls have no ErrorDetail',
     repeats: 'proxies that drop the trailer grpc-status-details-bin',
     groups: ['errors', 'limits'],
     patches: [
@@ -43,7 +43,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'context-dropped',
-    bug: 'a read answers with no context',
+    bug: 'a read returns no context',
     repeats: 'stores whose clients overwrite what they have not read',
     groups: ['siblings'],
     patches: [
@@ -70,8 +70,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'context-ignored',
-    bug: 'a put with a context is carried out as a blind one',
-    repeats: 'lost updates of every store with last-write-wins by default',
+    bug: 'a put with a context is executed as a blind write',
+    repeats: 'lost updates in stores that default to last-write-wins',
     groups: ['siblings'],
     patches: [
       {
@@ -83,7 +83,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'request-id-ignored',
-    bug: 'a write that is sent again counts again',
+    bug: 'a retried write is applied twice',
     repeats: 'every counter that was incremented twice',
     groups: ['request ids'],
     patches: [
@@ -96,8 +96,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'min-context-ignored',
-    bug: 'a read answers an older state than the client has seen',
-    repeats: 'stale reads behind a "session" that nobody checks',
+    bug: 'a read returns an older state than the client has seen',
+    repeats: 'stale reads in sessions that are not enforced',
     groups: ['sessions'],
     patches: [
       {
@@ -109,8 +109,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'versions-held-always-1',
-    bug: 'a write that raced is told that it did not',
-    repeats: 'updates that are content with half of what was written',
+    bug: 'a concurrent write reports that it has no siblings',
+    repeats: 'updates that leave concurrent writes unmerged',
     groups: ['siblings', 'blind modes'],
     patches: [
       {
@@ -123,7 +123,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'outcome-not-applied',
     bug: 'a write that may have been applied is reported as not applied',
-    repeats: 'what Jepsen found in nearly every store: failures that were none',
+    repeats: 'a common Jepsen finding: reported failures that actually succeeded',
     groups: ['cancellation'],
     patches: [
       {
@@ -135,7 +135,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'deletions-hidden',
-    bug: 'a deletion that raced a value is not shown beside it',
+    bug: 'a deletion that is concurrent with a value is not returned as a sibling',
     repeats: 'deleted items that come back in the cart',
     groups: ['siblings'],
     patches: [
@@ -149,8 +149,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'update-counted-again',
-    bug: 'a change of a counter that is sent again counts again',
-    repeats: 'counters that cannot be retried, as those of Cassandra',
+    bug: 'a retried counter update is applied twice',
+    repeats: 'counters that cannot be retried, as in Cassandra',
     groups: ['data types'],
     patches: [
       {
@@ -167,8 +167,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'placement-shifted',
-    bug: 'the table of homes begins with the second partition',
-    repeats: 'clients and servers that count from different ends',
+    bug: 'the placement table starts at the second partition',
+    repeats: 'off-by-one disagreements between clients and servers',
     groups: ['direct routing'],
     patches: [
       {
@@ -180,8 +180,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'placement-frozen',
-    bug: 'the table of homes stays as it was when a client first asked',
-    repeats: 'caches that nobody empties',
+    bug: 'the placement table never changes after the first request',
+    repeats: 'caches that are never invalidated',
     groups: ['changing owners'],
     patches: [
       {
@@ -194,7 +194,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'scan-begins-anew',
-    bug: 'a scan that goes on begins at the start',
+    bug: 'a resumed scan restarts from the beginning',
     repeats: 'pages of results that overlap',
     groups: ['find and follow'],
     patches: [
@@ -207,7 +207,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'watch-begins-anew',
-    bug: 'a watch that goes on says nothing of what has changed meanwhile',
+    bug: 'a resumed watch omits the changes that it missed',
     repeats: 'caches that stay stale after a reconnect',
     groups: ['find and follow'],
     patches: [
@@ -220,8 +220,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'lock-of-two',
-    bug: 'a put where nothing may be replaces what is there',
-    repeats: 'locks that two hold at once',
+    bug: 'a put that requires an absent key overwrites an existing value',
+    repeats: 'locks with two simultaneous holders',
     groups: ['linearizable'],
     patches: [
       {
@@ -233,8 +233,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'refused-by-itself',
-    bug: 'a write under a condition that is sent again is refused, because of what it wrote the first time',
-    repeats: 'every compare-and-set that nobody may repeat after a lost answer',
+    bug: 'a retried conditional write is rejected because of its own first attempt',
+    repeats: 'compare-and-set operations that cannot be retried after a lost response',
     groups: ['linearizable'],
     patches: [
       {
@@ -246,11 +246,11 @@ export const mutations: readonly Mutation[] = [
   },
 ];
 
-/** Throws for a name that none has, and lists those that there are. */
+/** Throws for an unknown name, and lists the valid ones. */
 export function mutationOf(name: string): Mutation {
   const found = mutations.find((mutation) => mutation.name === name);
   if (found !== undefined) return found;
   throw new Error(
-    `no mutation is called "${name}". There are:\n${mutations.map((each) => `  ${each.name}\n`).join('')}`,
+    `unknown mutation "${name}". Valid names:\n${mutations.map((each) => `  ${each.name}\n`).join('')}`,
   );
 }
