@@ -1,4 +1,4 @@
-/** Every broken version, in the order of the table. */
+/** Every planted bug, in table order. */
 
 import { brokenAddresses } from './broken-addresses.ts';
 import { brokenCausality } from './broken-causality.ts';
@@ -27,10 +27,10 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenWatches,
 ];
 
-/** Throws for a name that none has, and lists those that there are. */
+/** Throws for an unknown name, and lists the valid ones. */
 export function brokenVersionOf(name: string): BrokenVersion {
   const version = allBrokenVersions.find((candidate) => candidate.name === name);
   if (version !== undefined) return version;
   const names = allBrokenVersions.map((candidate) => `  ${candidate.name}`).join('\n');
-  throw new Error(`no broken version is called ${JSON.stringify(name)}. There are:\n${names}`);
+  throw new Error(`unknown planted bug ${JSON.stringify(name)}. Valid names:\n${names}`);
 }

@@ -1,4 +1,4 @@
-/** Loads a broken version in place of the store: source files are patched while Node loads them. */
+/** Plants a bug by patching source files as Node loads them. */
 
 import { registerHooks } from 'node:module';
 import { fileURLToPath } from 'node:url';
@@ -8,11 +8,11 @@ const root = new URL('../../../', import.meta.url);
 
 export interface AppliedVersion {
   readonly version: BrokenVersion;
-  /** Files of the version that have not been loaded: none, once the simulation was imported. */
+  /** Returns the patched files that haven't been loaded. There should be none once the simulation is imported. */
   readonly notLoaded: () => readonly string[];
 }
 
-/** From now on files are loaded as the version has them. Loading throws where a patch does not fit. */
+/** Patches the files that are loaded after this call. Loading throws if a patch doesn't apply. */
 export function applyVersion(version: BrokenVersion): AppliedVersion {
   const waiting = new Map(filesOf(version).map((file) => [new URL(file, root).href, file]));
   const patched = new Set<string>();
@@ -35,6 +35,6 @@ function sourceText(
 ): string {
   if (typeof source === 'string') return source;
   if (source === undefined || source === null)
-    throw new Error(`Node gave no source for ${fileURLToPath(url)}`);
+    throw new Error(`Node returned no source for ${fileURLToPath(url)}`);
   return new TextDecoder().decode(source);
 }

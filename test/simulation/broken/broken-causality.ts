@@ -1,4 +1,4 @@
-/** Bugs of dots, clocks and merges: what core/causality decides. */
+/** Bugs in dots, vector clocks and merges (core/causality). */
 
 import type { BrokenVersion, Patch } from './broken-version.ts';
 
@@ -8,7 +8,7 @@ const record = 'src/core/causality/record.ts';
 const write = 'src/core/causality/coordinated-write.ts';
 const requests = 'src/core/causality/request-memory.ts';
 
-/** The replica id is a function of the node's name, in place of chance: a new disk is taken for the old one. */
+/** Derives the replica ID from the node's name instead of choosing it randomly, so a new disk is mistaken for the old one. */
 const nodeIsReplica: Patch = {
   file: 'src/storage/stores/identity-store.ts',
   was: '...newId(deps.env),',
@@ -19,7 +19,7 @@ const nodeIsReplica: Patch = {
 export const brokenCausality: readonly BrokenVersion[] = [
   {
     name: 'dots-reused-after-forgetting',
-    bug: 'the node is the actor, and counts every key on from what it holds of it, or from 1 where it forgot',
+    bug: 'the node is the actor, and continues each counter from its stored record, or from 1 if the record is lost',
     repeats: 'riak_kv#679: vnode ids kept apart from the data',
     patches: [
       nodeIsReplica,
@@ -33,14 +33,14 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'replica-named-after-its-node',
-    bug: 'a node with a new, empty disk has the replica id of the old one, and gives out its epochs again',
-    repeats: 'riak_kv PR#1027 and #679: actors that outlive their memory',
+    bug: 'a node with a new, empty disk keeps the old replica ID and reuses its epochs',
+    repeats: 'riak_kv PR#1027 and #679: actors that outlive their state',
     patches: [nodeIsReplica],
   },
   {
     name: 'no-epoch-on-received-records',
-    bug: 'a replica that learns from another that it forgot opens no epoch; only its own writes do',
-    repeats: 'riak_kv PR#1094, mended by PR#1643',
+    bug: 'a replica opens a new epoch only on its own writes, not when a received record shows that it lost data',
+    repeats: 'riak_kv PR#1094, fixed by PR#1643',
     patches: [
       {
         file: requests,
@@ -48,7 +48,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
         becomes: 'return merged;',
       },
       {
-        // Without it the next write of this replica would still notice, by the context that its client brings.
+        // Otherwise, the replica's next write would still detect the loss from the client's context.
         file: clocks,
         was: ' || provesAmnesia(local, context, own.replica)',
         becomes: '',
@@ -57,7 +57,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'later-arrival-replaces',
-    bug: 'a replica keeps the record that came last, in place of merging it with its own',
+    bug: 'a replica keeps the last record to arrive instead of merging it with its own',
     repeats: 'last write wins by arrival: Cassandra 2013, and every cache in front of a store',
     patches: [
       {
@@ -69,8 +69,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'merged-clock-forgets-dots',
-    bug: 'the clock of a merge takes one side, so that it forgets dots that the other knew',
-    repeats: 'the join of vector clocks done by half; siblings that were superseded come back',
+    bug: 'a merge keeps only one vector clock, and forgets the dots of the other',
+    repeats: 'incomplete vector clock joins, which resurrect superseded siblings',
     patches: [
       {
         file: record,
@@ -81,8 +81,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'merge-drops-siblings',
-    bug: 'a merge drops what the other side does not hold, without asking whether that side has seen it',
-    repeats: 'sets of siblings merged by intersection; acknowledged writes are lost without a conflict',
+    bug: 'a merge drops the versions that the other side lacks, without checking whether that side has seen them',
+    repeats: 'sibling sets merged by intersection, which silently loses acknowledged writes',
     patches: [
       {
         file: record,
@@ -93,7 +93,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'answer-covers-unread-siblings',
-    bug: 'the context of an answer to a write covers all earlier writes of its actor, read or not',
+    bug: 'the context in a write response covers all earlier writes of its actor, even unread ones',
     repeats: 'clocks without dots: Riak before dvv_enabled, where a write by one actor hid its siblings',
     patches: [
       {
@@ -105,14 +105,14 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'added-sibling-overwrites',
-    bug: 'a write that asked to be added beside what is there supersedes it, although its writer read nothing',
+    bug: 'a blind write with ADD_SIBLING supersedes the existing versions',
     repeats: 'blind puts that win: Riak with allow_mult off, Cassandra (Jepsen 2013)',
     patches: [{ file: write, was: 'return emptyContext;', becomes: 'return contextOf(local);' }],
   },
   {
     name: 'context-of-another-key',
-    bug: 'a context is taken for any key, and so supersedes values that nobody read',
-    repeats: 'opaque tokens without binding: a vector clock sent back with the wrong key',
+    bug: 'a context is accepted for any key, so it supersedes unread values',
+    repeats: 'unbound opaque tokens: a vector clock sent back with the wrong key',
     patches: [
       {
         file: codec,
@@ -123,7 +123,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'last-write-wins-by-arrival',
-    bug: 'last-write-wins keeps what arrived last, not what was written last',
+    bug: 'last-write-wins orders by arrival instead of by timestamp',
     repeats: 'Cassandra 2013: equal and skewed timestamps',
     patches: [
       {
@@ -135,7 +135,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'time-ignores-what-was-seen',
-    bug: 'the time of a write is that of the wall clock, also where its writer saw a later one: it loses to what it replaced',
+    bug: 'a write uses the wall clock even if its writer saw a later timestamp, so it loses to the value that it replaced',
     repeats: 'Cassandra and Riak with skewed clocks; Garage, clock-scramble',
     patches: [
       {
@@ -147,7 +147,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'expired-comes-back',
-    bug: 'a merge of two records forgets when their versions expire: what had expired is live again',
+    bug: 'a merge drops expiration times, so expired versions become live again',
     repeats: 'riak_kv ReapErase: expiry and anti-entropy disagree',
     patches: [
       {
@@ -160,8 +160,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'expiry-not-checked',
-    bug: 'readers are shown versions after their time',
-    repeats: 'Cassandra: expired cells served where nothing compacts them',
+    bug: 'reads return expired versions',
+    repeats: 'Cassandra: expired cells served until compaction',
     patches: [
       {
         file: record,
@@ -172,7 +172,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'retry-counts-twice',
-    bug: 'the request id of a write is not looked up: a retry is one more write',
+    bug: 'request IDs are not looked up, so a retry is applied as a new write',
     repeats: 'riak#415, and drivers that retry increments',
     patches: [
       {
@@ -190,8 +190,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'requests-not-remembered',
-    bug: 'a replica forgets a request as soon as it is superseded: an earlier attempt comes back beside the value that replaced it',
-    repeats: 'Kindred 0.1.0: one in ten puts that were given up and sent again through another node',
+    bug: 'a replica forgets a request once it is superseded, so an earlier attempt reappears as a sibling of its replacement',
+    repeats: 'Kindred 0.1.0: one in ten puts that were abandoned and retried on another node',
     patches: [
       {
         file: requests,
@@ -202,8 +202,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'collapsed-twin-taken-for-replaced',
-    bug: 'a record that lacks a twin is taken for one that replaced it, though an older node has only kept the smaller one',
-    repeats: 'deletion by absence: what one release leaves out, another takes for deleted',
+    bug: 'a record that lacks a duplicate of a retried write is assumed to supersede it, although an older node merely kept the smaller dot',
+    repeats: 'deletion by absence: one release omits data, and another treats it as deleted',
     patches: [
       {
         file: requests,
@@ -214,8 +214,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'counter-of-both-joined-low',
-    bug: 'where both clocks know an actor, their join takes the first counter in place of the greater one',
-    repeats: 'the join of vector clocks done by half',
+    bug: 'if both vector clocks have an actor, their join takes the first counter instead of the greater one',
+    repeats: 'incomplete vector clock joins',
     patches: [
       {
         file: clocks,
@@ -226,8 +226,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'living-store-closed',
-    bug: 'all epochs of a store are closed while it still writes, so its next writes are taken for known and dropped',
-    repeats: 'clocks that are pruned by age: a replica that was thought to be gone writes again',
+    bug: 'all epochs of a live store are compacted, so its next writes are treated as already seen and dropped',
+    repeats: 'vector clocks pruned by age: a replica that was presumed gone writes again',
     patches: [
       {
         file: 'src/core/repair/complete-history.ts',
@@ -238,9 +238,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'epochs-closed-at-once',
-    bug: 'an epoch counts as known as soon as its store has opened a newer one: what that store forgot and others hold is dropped',
-    repeats:
-      'clocks that are pruned by length: what an old entry stood for is forgotten while a replica is behind',
+    bug: 'an epoch is compacted as soon as its store opens a newer one, which drops writes that only other replicas still have',
+    repeats: 'vector clocks pruned by length: an old entry is forgotten while a replica is behind',
     patches: [
       {
         file: 'src/repair/epoch-closing.ts',
@@ -248,13 +247,13 @@ export const brokenCausality: readonly BrokenVersion[] = [
         becomes: 'closeEpochs(record, () => 0xffff_fffe);',
       },
     ],
-    // Half of them have a machine that forgets: forgetful-node.ts.
+    // Half of these seeds have a node that loses data. See forgetful-node.ts.
     profile: 'crash',
   },
   {
     name: 'old-epochs-left-out',
-    bug: 'old epochs leave the clock of a record, and nothing in it says that their writes are known',
-    repeats: 'Riak: pruned vector clocks, which bring superseded siblings back',
+    bug: 'old epochs are removed from a vector clock without recording that their writes were seen',
+    repeats: 'Riak: pruned vector clocks, which resurrect superseded siblings',
     patches: [
       {
         file: 'src/core/causality/closed-epochs.ts',

@@ -1,4 +1,4 @@
-/** Bugs of counting and answering: quorums, repairs, deadlines, and what a client is told. */
+/** Bugs in quorums, read repair, deadlines and reported outcomes. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -10,8 +10,8 @@ const reads = 'src/coordinator/read-coordinator.ts';
 export const brokenCoordination: readonly BrokenVersion[] = [
   {
     name: 'replica-counted-twice',
-    bug: 'the coordinating replica is sent its own write, and counts twice for the quorum',
-    repeats: 'quorums that count answers and not replicas; riak_kv#1046',
+    bug: 'the coordinating replica receives its own write, and counts twice toward the quorum',
+    repeats: 'quorums that count responses instead of replicas; riak_kv#1046',
     patches: [
       { file: writes, was: 'if (node === self) continue;', becomes: '' },
       {
@@ -23,8 +23,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'quorum-of-one-less',
-    bug: 'a write is acknowledged one replica short of its level',
-    repeats: 'off by one in half of N; two quorums that do not meet',
+    bug: 'a write is acknowledged one replica short of its consistency level',
+    repeats: 'off-by-one majorities, so that two quorums do not overlap',
     patches: [
       {
         file: writeCore,
@@ -35,7 +35,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'repair-after-the-answer',
-    bug: 'a quorum read answers first, and repairs those that were behind when there is time',
+    bug: 'a quorum read responds before it repairs the stale replicas',
     repeats: 'Cassandra without blocking read repair; scylladb#6299',
     patches: [
       {
@@ -47,7 +47,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'unknown-told-as-not-applied',
-    bug: 'a write that too few replicas acknowledged is reported as certainly not applied',
+    bug: 'a write with too few acknowledgments is reported as not applied',
     repeats: 'scylladb#7258; Aerospike 3.99.0.3',
     patches: [
       {
@@ -59,8 +59,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'begun-told-as-not-applied',
-    bug: 'a write that was begun when its deadline passed is reported as certainly not applied',
-    repeats: 'scylladb#7258: a definite answer after the point of no return',
+    bug: 'a write that was in progress at its deadline is reported as not applied',
+    repeats: 'scylladb#7258: a definite failure after the point of no return',
     patches: [
       {
         file: writes,
@@ -71,8 +71,9 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'forwarded-twice',
-    bug: 'a write passed on to a replica that did not answer is passed on to the next one',
-    repeats: 'riak_kv#1046; retry_put_coordinator_failure: a coordinator repeats what may have been done',
+    bug: 'a write that was forwarded to an unresponsive replica is forwarded again to the next one',
+    repeats:
+      'riak_kv#1046; retry_put_coordinator_failure: a coordinator retries a write that may have been applied',
     patches: [
       {
         file: 'src/coordinator/forwarded-write.ts',
@@ -83,7 +84,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'unmet-read-answered',
-    bug: 'a read whose replicas time out, or whose coordinator was paused, answers with what it has',
+    bug: 'a read returns a partial result if its replicas time out or its coordinator was paused',
     repeats: 'etcd#20418; Aerospike: stale reads for 27 s after a pause',
     patches: [
       {
@@ -96,8 +97,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'digests-not-compared',
-    bug: 'a read answers the first record, whatever the digests of the other replicas say',
-    repeats: 'digest reads without the second round',
+    bug: 'a read returns the first record without comparing the digests of the other replicas',
+    repeats: 'digest reads without the second round trip',
     patches: [
       {
         file: readCore,
@@ -108,7 +109,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'min-context-ignored',
-    bug: 'a read does not wait for what its reader has seen before',
+    bug: 'a read does not wait for the state that its client has already seen',
     repeats: 'sessions without guarantees: monotonic reads and read-your-writes are lost at weak levels',
     patches: [
       {
@@ -120,7 +121,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
   },
   {
     name: 'level-lowered-in-silence',
-    bug: 'a read at QUORUM that fails is tried again at ONE, and nobody is told',
+    bug: 'a failed read at QUORUM is silently retried at ONE',
     repeats: 'DowngradingConsistencyRetryPolicy of Cassandra drivers',
     patches: [
       {

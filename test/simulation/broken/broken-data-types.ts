@@ -1,4 +1,4 @@
-/** Bugs of values that merge by themselves: what core/crdt decides. */
+/** Bugs in CRDTs (core/crdt). */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -8,8 +8,8 @@ const update = 'src/core/causality/coordinated-update.ts';
 export const brokenDataTypes: readonly BrokenVersion[] = [
   {
     name: 'removal-drops-rows',
-    bug: 'removing a counter drops its rows, so that others bring back what was removed',
-    repeats: 'riak_dt: counters in maps, removed and counted at the same time',
+    bug: 'removing a counter drops its rows, so other replicas restore the removed counts',
+    repeats: 'riak_dt: counters in maps that are removed and incremented concurrently',
     profile: 'updates',
     patches: [
       {
@@ -21,8 +21,8 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
   },
   {
     name: 'removal-joins-unseen-context',
-    bug: 'a removal takes over the clock of its context without the changes that belong to it, which are lost then',
-    repeats: 'a hole in a version vector discards what fell into it',
+    bug: 'a removal adopts the clock of its context without the matching changes, which are then lost',
+    repeats: 'version vectors that cover a gap and discard the writes in it',
     profile: 'updates',
     patches: [
       { file: update, was: 'if (!isReached || ', becomes: 'if (' },
@@ -36,8 +36,8 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
   },
   {
     name: 'additions-without-dots',
-    bug: 'a merge drops members that the other side does not hold, without asking whether that side has seen them',
-    repeats: 'sets merged by intersection; additions are lost without a conflict',
+    bug: 'a merge drops the members that the other side lacks, without checking whether that side has seen them',
+    repeats: 'sets merged by intersection, which silently loses additions',
     profile: 'updates',
     patches: [
       {
@@ -49,7 +49,7 @@ export const brokenDataTypes: readonly BrokenVersion[] = [
   },
   {
     name: 'merge-sums-rows',
-    bug: 'merging two states of a counter adds up their rows in place of taking the larger number',
+    bug: 'merging two counter states adds their rows instead of taking the maximum',
     repeats: 'counters repaired by addition: Cassandra before 2.1',
     profile: 'updates',
     patches: [

@@ -1,4 +1,4 @@
-/** Bugs of linearizable keys. Most of them leave out one rule that `test/model/consensus` breaks, too; here whole nodes do without it. */
+/** Bugs in linearizable keys. Most omit a rule that `test/model/consensus` also breaks, but here the bug runs in complete nodes. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -17,8 +17,8 @@ const voters = 'src/core/cluster-map/voting-stores.ts';
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
     name: 'lower-round-accepted',
-    bug: 'an owner takes writes of leaders whose round it has promised to refuse',
-    repeats: 'two leaders at a time, and the writes of the older one are lost',
+    bug: 'an acceptor accepts writes with a ballot that it has promised to reject',
+    repeats: 'two simultaneous leaders, where the writes of the older one are lost',
     patches: [
       {
         file: acceptor,
@@ -29,8 +29,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'promise-only-in-memory',
-    bug: 'an owner forgets in a crash which round it has promised',
-    repeats: 'votes that are given before they are flushed',
+    bug: 'an acceptor forgets its promised ballot in a crash',
+    repeats: 'votes that are sent before they are flushed',
     patches: [
       {
         file: promises,
@@ -41,8 +41,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'agreed-before-fsync',
-    bug: 'an owner says that it has a write before its disk does',
-    repeats: 'acknowledged before it is flushed',
+    bug: 'an acceptor acknowledges a write before it is on disk',
+    repeats: 'writes that are acknowledged before they are flushed',
     patches: [
       {
         file: owner,
@@ -58,7 +58,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'owners-not-asked',
-    bug: 'a new leader starts from what its own store holds',
+    bug: 'a new leader starts from its own store without querying the acceptors',
     repeats: 'stale reads and lost writes after an election',
     patches: [
       {
@@ -70,22 +70,22 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'shown-before-agreed',
-    bug: 'a leader shows a state that a majority may not hold',
-    repeats: 'dirty reads: what was shown is gone after an election',
+    bug: 'a leader exposes a state that a majority may not have',
+    repeats: 'dirty reads: a returned value disappears after an election',
     patches: [
       { file: agreement, was: 'while (key.agreed < state.stamp) {', becomes: 'while (state.stamp < 0) {' },
     ],
   },
   {
     name: 'round-not-confirmed',
-    bug: 'a leader answers reads without asking whether somebody has taken its place',
-    repeats: 'stale reads of a leader that was replaced and does not know it',
+    bug: 'a leader serves reads without confirming that it is still the leader',
+    repeats: 'stale reads from a deposed leader',
     patches: [{ file: serve, was: 'if (!isConfirmed && how ===', becomes: 'if (nowMicros < 0 && how ===' }],
   },
   {
     name: 'newest-seen-is-read',
-    bug: 'a read answers the newest record that it has seen, whoever holds it',
-    repeats: 'a read that goes back after an undecided write',
+    bug: 'a read returns the newest record that it saw, even if no majority has it',
+    repeats: 'reads that go backward after an undecided write',
     patches: [
       {
         file: reader,
@@ -96,7 +96,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'expired-for-the-reader-alone',
-    bug: 'a read hides an expired value by its own clock, and nobody writes that it is gone',
+    bug: 'a read hides an expired value based on its own clock, without committing the expiration',
     repeats: 'replicas that disagree on what has expired',
     patches: [
       {
@@ -108,8 +108,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'two-writes-from-one-state',
-    bug: 'two requests that wait for the owners start from the same state',
-    repeats: 'a read-modify-write that is not one piece: lost updates',
+    bug: 'two requests that are waiting for the acceptors start from the same state',
+    repeats: 'non-atomic read-modify-write: lost updates',
     patches: [
       {
         file: agreement,
@@ -120,7 +120,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'damage-taken-for-absence',
-    bug: 'an owner whose record has rotted says that the key was never written',
+    bug: 'an acceptor with a corrupt record reports that the key was never written',
     repeats: 'acknowledged writes lost to one bad block',
     patches: [
       {
@@ -132,7 +132,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'lost-disk-votes',
-    bug: 'a node with an empty disk votes at once, as if it had promised and acknowledged nothing',
+    bug: 'a node with an empty disk votes immediately, as if it had made no promises or acknowledgments',
     repeats: 'members of a consensus group that come back with an empty directory',
     patches: [
       { file: voters, was: 'if (known.next === store && isInSync(store))', becomes: 'if (isUsable)' },
@@ -140,8 +140,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'applied-requests-forgotten',
-    bug: 'records do not remember which requests they come from, so a retry counts twice',
-    repeats: 'clients that repeat a conditional write whose answer was lost',
+    bug: 'records do not remember their request IDs, so a retry is applied twice',
+    repeats: 'clients that retry a conditional write after a lost response',
     patches: [
       {
         file: request,
@@ -152,8 +152,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'old-total-counts-again',
-    bug: 'a counter takes a running total that is older than the one it has',
-    repeats: 'increments that are sent again: riak#415, and counters of Cassandra',
+    bug: 'a counter accepts a running total that is older than the stored one',
+    repeats: 'retried increments: riak#415, and Cassandra counters',
     patches: [
       {
         file: totals,
@@ -164,8 +164,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'answered-when-taken-along',
-    bug: 'an update that is made with another one is answered before a majority has it',
-    repeats: 'etcd#14370: an answer that does not wait for the log',
+    bug: 'an update that is batched with another is acknowledged before a majority has it',
+    repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [
       {
         file: serve,

@@ -1,4 +1,4 @@
-/** Bugs of changing the members while clients work: one rule of the protocol left out at a time. */
+/** Bugs in membership changes under client load. Each omits one rule of the protocol. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -6,12 +6,12 @@ const map = 'src/core/cluster-map/cluster-map.ts';
 const steps = 'src/core/cluster-map/change-steps.ts';
 const part = 'src/reconfiguration/rebalance/change-part.ts';
 const repeats =
-  'moving ownership without agreement: Riak hand-off, Cassandra bootstraps before CASSANDRA-2434';
+  'moving ownership without consensus: Riak handoff, Cassandra bootstraps before CASSANDRA-2434';
 
 export const brokenReconfiguration: readonly BrokenVersion[] = [
   {
     name: 'next-owners-at-once',
-    bug: 'nodes place keys by the next arrangement at once, and copy afterwards',
+    bug: 'nodes switch to the new placement immediately, and copy the data afterward',
     repeats,
     profile: 'churn',
     patches: [
@@ -25,7 +25,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'both-asks-present-only',
-    bug: 'while both sets of owners decide, reads and writes ask the present one only',
+    bug: 'in the joint phase, reads and writes use only the old replicas',
     repeats,
     profile: 'churn',
     patches: [
@@ -38,7 +38,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'both-asks-next-only',
-    bug: 'while both sets of owners decide, reads and writes ask the next one only',
+    bug: 'in the joint phase, reads and writes use only the new replicas',
     repeats,
     profile: 'churn',
     patches: [
@@ -51,7 +51,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'change-waits-for-nobody',
-    bug: 'the next owners decide alone before they have finished their comparisons',
+    bug: 'the new replicas take over before they have finished anti-entropy',
     repeats,
     profile: 'churn',
     patches: [
@@ -64,7 +64,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'next-owners-never-compare',
-    bug: 'a next owner counts as filled without a single comparison',
+    bug: 'a new replica counts as in sync without any anti-entropy exchange',
     repeats,
     profile: 'churn',
     patches: [
@@ -77,7 +77,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'map-not-stored',
-    bug: 'a node serves by a new map that is not on its disk: after a crash it has an older one',
+    bug: 'a node uses a new cluster map before storing it, and reverts to an older one after a crash',
     repeats: 'etcd#14370: state that is used before it is flushed',
     profile: 'churn',
     patches: [
@@ -90,21 +90,21 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'nothing-dropped',
-    bug: 'former owners keep what they have handed over',
-    repeats: 'Cassandra without nodetool cleanup: what was deleted meanwhile comes back with the ownership',
+    bug: 'former replicas keep the partitions that they have transferred',
+    repeats: 'Cassandra without nodetool cleanup: deleted data reappears when ownership returns',
     profile: 'shrink',
     patches: [{ file: part, was: 'await unownedRecords.drop(signal);', becomes: '' }],
   },
   {
     name: 'early-comparisons-count',
-    bug: 'the switch counts comparisons that ended while the next owners copied, though clients have written since',
+    bug: 'the switch counts anti-entropy exchanges from the copy phase, although clients have written since',
     repeats,
     profile: 'churn',
     patches: [{ file: part, was: 'this.#compared = new Set();', becomes: '' }],
   },
   {
     name: 'lost-member-waited-for',
-    bug: 'a change that replaces a lost node waits for comparisons with it',
+    bug: 'a change that replaces a lost node waits for anti-entropy with that node',
     repeats: 'found by this simulator',
     profile: 'replace',
     patches: [
@@ -113,7 +113,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'removed-node-not-told',
-    bug: 'a node that missed its removal runs on for ever',
+    bug: 'a node that missed its removal keeps running indefinitely',
     repeats: 'found by this simulator',
     profile: 'churn',
     patches: [
@@ -126,7 +126,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'handed-over-in-memory',
-    bug: 'a write at sync-one is on stable storage only on a node that owns the key no more',
+    bug: 'a write at sync-one is durable only on a node that is no longer a replica of the key',
     repeats: 'found by this simulator',
     profile: 'shrink',
     patches: [

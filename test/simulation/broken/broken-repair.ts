@@ -1,4 +1,4 @@
-/** Bugs of keeping replicas equal: trees, comparisons, failure detection, hints that are kept for others, tombstones. */
+/** Bugs in Merkle trees, anti-entropy, failure detection, hinted handoff and tombstones. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -10,7 +10,7 @@ const liveness = 'src/membership/liveness/liveness.ts';
 export const brokenRepair: readonly BrokenVersion[] = [
   {
     name: 'tree-hash-unstable',
-    bug: 'the hash of a record depends on when it was written: trees of equal replicas differ for ever',
+    bug: 'the hash of a record depends on when it was written, so the trees of identical replicas never match',
     repeats: 'Riak before 2.2: object hash version 0, which depended on the order of siblings',
     patches: [
       {
@@ -23,7 +23,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'tree-not-told-of-merges',
-    bug: 'a record that another one takes the place of stays in the tree',
+    bug: 'a replaced record stays in the Merkle tree',
     repeats: 'riak_kv#1178: hashtrees that miss updates until they are rebuilt',
     patches: [
       {
@@ -36,7 +36,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'stale-tree-after-crash',
-    bug: 'the stored copy of a tree stays when its partition is written: a crash brings it back',
+    bug: 'the stored Merkle tree is not invalidated by a write, so a crash restores the stale tree',
     repeats: 'riak_kv#1258: hashtrees that were not marked as open, and trusted after a crash',
     patches: [
       {
@@ -48,7 +48,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'repair-overwrites',
-    bug: 'a comparison puts the record of one side over that of the other, in place of merging them',
+    bug: 'anti-entropy overwrites one record with the other instead of merging them',
     repeats: 'repair by copying: Cassandra with equal timestamps; rsync between replicas',
     patches: [
       {
@@ -71,7 +71,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'phi-fed-by-gossip',
-    bug: 'what others say of a node counts as a sign of life: it keeps the dead alive',
+    bug: 'gossip about a node counts as its heartbeat, which keeps dead nodes alive',
     repeats: 'CASSANDRA-3927 and others: gossip about a node counted as its heartbeat',
     patches: [
       {
@@ -84,8 +84,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'failed-without-probes',
-    bug: 'a node is FAILED as soon as one other does not hear it, whoever else does',
-    repeats: 'memberlist before Lifeguard: one slow or cut off member has healthy ones declared dead',
+    bug: 'a node is marked FAILED as soon as one peer cannot reach it, without indirect probes',
+    repeats: 'memberlist before Lifeguard: one slow or partitioned member gets healthy ones declared dead',
     patches: [
       {
         file: suspicion,
@@ -97,7 +97,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'damage-repaired-from-one-copy',
-    bug: 'a comparison puts the record of one peer in the place of a damaged one, whatever the other replicas hold',
+    bug: 'anti-entropy replaces a corrupt record with the copy from one peer, ignoring the other replicas',
     repeats: 'scrubbers that copy from the first good replica',
     patches: [
       {
@@ -114,7 +114,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'tombstone-collected-early',
-    bug: 'a tombstone is removed when it is old enough, whether or not all replicas have heard of it',
+    bug: 'a tombstone is removed once it is old enough, even if some replicas do not have it',
     repeats: 'Cassandra without repair within gc_grace_seconds; Riak with delete_mode as a time',
     patches: [
       {
@@ -131,8 +131,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'grace-by-the-wall-clock',
-    bug: 'how long a tombstone has been held is told by the wall clock: one that jumps ahead ends the grace',
-    repeats: 'gc_grace_seconds of Cassandra on a node whose clock was set',
+    bug: 'the age of a tombstone is measured by the wall clock, so a forward jump ends the grace period',
+    repeats: 'gc_grace_seconds in Cassandra after a clock change',
     patches: [
       {
         file: 'src/node/wiring/wire-tombstones.ts',
@@ -153,8 +153,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'aged-answered-as-absent',
-    bug: 'a read takes an old tombstone for nothing although a replica that was away has not heard of it',
-    repeats: 'purging at read time: a value that one replica still holds is repaired into all',
+    bug: 'a read treats an old tombstone as absent, although a replica that was down never received it',
+    repeats: 'purging at read time: read repair spreads a deleted value that one replica still has',
     patches: [
       {
         file: 'src/repair/tombstones/tombstone-policy.ts',
@@ -165,8 +165,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'fence-missing',
-    bug: 'a store that was put back to a state of before the deletion is listened to after the deletion was forgotten',
-    repeats: 'Cassandra: a node that comes back after gc_grace_seconds resurrects what was deleted',
+    bug: 'a store that was rolled back to before a deletion is trusted after the tombstone was collected',
+    repeats: 'Cassandra: a node that returns after gc_grace_seconds resurrects deleted data',
     patches: [
       {
         file: 'src/membership/store-guard.ts',
@@ -177,7 +177,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'outdated-hint-taken',
-    bug: 'a hint that is older than deletions which its target has collected is merged',
+    bug: 'a replica merges a hint that is older than the tombstones that it has collected',
     repeats: 'Cassandra: hints that outlive gc_grace_seconds',
     patches: [
       {
@@ -189,8 +189,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'comparison-not-settled',
-    bug: 'the peer ends a comparison without bringing to its disk what it took: a loss of power takes it back',
-    repeats: 'etcd#14370: an answer that does not wait for the log',
+    bug: 'the peer ends an anti-entropy exchange without flushing the repairs, so a power failure undoes them',
+    repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [
       { file: 'src/repair/anti-entropy/exchange-calls.ts', was: 'await store.flush();', becomes: '' },
       {
@@ -207,7 +207,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'fallback-never-handed-on',
-    bug: 'what a node keeps for others in the place of a replica stays with it for ever',
+    bug: 'a fallback node never replays its hints',
     repeats: 'riak_core#154: fallback data that is never handed off',
     patches: [
       {
@@ -220,7 +220,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'hint-age-reset-on-merge',
-    bug: 'a hint that another one is merged into is as young as that: it is looked for in the wrong place',
+    bug: 'merging into a hint resets its age, so lookups search in the wrong place',
     repeats: 'hints keyed by time: CASSANDRA-6440 and others',
     patches: [
       {
@@ -232,7 +232,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'hint-marked-by-its-newest-part',
-    bug: 'a hint that a newer one is merged into vouches for the mark of the newer: its target takes what it should refuse',
+    bug: 'a merged hint takes the watermark of its newer part, so its target accepts a hint that it should reject',
     repeats: 'a maximum where a minimum is needed',
     patches: [
       {

@@ -1,12 +1,12 @@
-/** Bugs of scans. */
+/** Bugs in scans. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
     name: 'pages-joined-too-far',
-    bug: 'keys are answered beyond the end of the shortest page, where another replica may hold more',
-    repeats: 'a merge of sorted pages that takes an empty rest for the end',
+    bug: 'a scan returns keys past the end of the shortest page, where another replica may have more',
+    repeats: 'merges of sorted pages that mistake the end of a page for the end of the data',
     patches: [
       {
         file: 'src/core/scan/joined-pages.ts',
@@ -17,7 +17,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'scan-overlooks-writes-under-way',
-    bug: 'a replica says that its tree stands for what it lists, while writes that the tree counts are on their way to the disk',
+    bug: 'a replica claims that its Merkle tree matches its listing, while writes in the tree are still in flight to disk',
     repeats: 'a snapshot that does not wait for the log',
     patches: [
       {
@@ -29,13 +29,13 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'tree-read-after-the-walk',
-    bug: 'a replica tells the hash of its tree as it is after the walk, which has not met what came meanwhile',
+    bug: 'a replica reports its tree hash from after the walk, which missed concurrent writes',
     repeats: 'a checksum of a later state than the one that was copied',
     patches: [
       {
         file: 'src/scan/partition-pages.ts',
         was: 'return pages;',
-        // The walk of a simulated disk takes no time.
+        // Walking a simulated disk takes no time, so add a delay.
         becomes:
           'await new Promise((resolve) => this.#deps.env.timers.after(20, resolve)); return pages.map((page, at) => ({ ...page, hash: page.hash && this.#hashes(request)[at] }));',
       },
@@ -43,8 +43,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'token-forgets-its-key',
-    bug: 'a scan that goes on begins with the next partition',
-    repeats: 'cursors that name a place in one node, and are used on another',
+    bug: 'a resumed scan skips to the next partition',
+    repeats: 'cursors that are specific to one node, but used on another',
     patches: [
       {
         file: 'src/scan/range-scan.ts',
@@ -55,7 +55,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'differing-keys-left-out',
-    bug: 'only keys that all replicas hold alike are answered',
+    bug: 'a scan returns only the keys on which all replicas agree',
     repeats: 'Cassandra: range reads without read repair',
     patches: [
       {
@@ -67,7 +67,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'reverse-pages-joined-upwards',
-    bug: 'the pages of a scan in descending order are joined as if their keys ascended',
+    bug: 'the pages of a descending scan are merged in ascending order',
     repeats: 'iterators that compare in one direction only',
     patches: [
       {
@@ -79,8 +79,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'reverse-scan-goes-on-upwards',
-    bug: 'a scan in descending order goes on with the keys above the last one that it has answered',
-    repeats: 'cursors that do not know their direction',
+    bug: 'a descending scan resumes with the keys above the last one returned',
+    repeats: 'cursors that do not record their direction',
     patches: [
       {
         file: 'src/core/scan/key-range.ts',
@@ -93,8 +93,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
 
 const deletesWithoutContext: BrokenVersion = {
   name: 'range-deleted-without-context',
-  bug: 'a deletion of a range deletes whatever a key holds by then, and not what was read',
-  repeats: 'clean-up jobs that list first and delete by name later',
+  bug: 'a range delete removes the current value of a key instead of the versions that it read',
+  repeats: 'cleanup jobs that list first and delete by name later',
   profile: 'range-deletes',
   patches: [
     {

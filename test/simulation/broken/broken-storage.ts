@@ -1,4 +1,4 @@
-/** Bugs of keeping: what is acknowledged before it is stored, what is lost, what is taken for absent. */
+/** Bugs in storage: early acknowledgments, lost writes, and errors that are treated as absent records. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -11,7 +11,7 @@ const identity = 'src/storage/stores/identity-store.ts';
 export const brokenStorage: readonly BrokenVersion[] = [
   {
     name: 'acknowledged-before-fsync',
-    bug: 'batches are never fsynced: a power failure takes what was acknowledged',
+    bug: 'batches are never fsynced, so a power failure loses acknowledged writes',
     repeats: 'etcd#14370; Redis-Raft',
     patches: [
       {
@@ -23,7 +23,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'group-commit-drops-its-tail',
-    bug: 'a batch of more than one operation loses the last, and acknowledges all',
+    bug: 'a batch of several operations drops the last one, but acknowledges all of them',
     repeats: 'an off-by-one in the splitting of batches: etcd#14370',
     patches: [
       {
@@ -36,8 +36,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'failed-write-acknowledged',
-    bug: 'a write that the disk refused is acknowledged, and the node goes on',
-    repeats: 'fsyncgate, PostgreSQL 2018: an error of fsync that is told once and forgotten',
+    bug: 'a failed disk write is acknowledged, and the node keeps running',
+    repeats: 'fsyncgate, PostgreSQL 2018: an fsync error that is reported once and forgotten',
     patches: [
       {
         file: commit,
@@ -48,8 +48,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'read-and-decide-apart',
-    bug: 'a write starts from the record on the disk, and not from the one on its way there: two of them mint the same dot',
-    repeats: 'riak_kv#1046; a read-modify-write that is not one piece',
+    bug: 'a write starts from the record on disk instead of the pending one, so two writes get the same dot',
+    repeats: 'riak_kv#1046; a non-atomic read-modify-write',
     patches: [
       {
         file: replica,
@@ -60,8 +60,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'own-write-counted-before-it-is-stored',
-    bug: 'the coordinating replica counts for the level while its disk has not taken the write yet',
-    repeats: 'etcd#14370: an answer that does not wait for the log',
+    bug: 'the coordinating replica counts toward the consistency level before its write is on disk',
+    repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [
       {
         file: 'src/coordinator/replicated-write.ts',
@@ -72,8 +72,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'merge-acknowledged-before-stored',
-    bug: 'a replica acknowledges what another sent as soon as it is queued',
-    repeats: 'etcd#14370: an answer that does not wait for the log',
+    bug: 'a replica acknowledges a replicated write as soon as it is queued',
+    repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [
       {
         file: 'src/replica/placed-records.ts',
@@ -84,7 +84,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'deletion-drops-the-record',
-    bug: 'a deleted record is removed from the disk at once, and what a replica missed comes back',
+    bug: 'a deleted record is removed without a tombstone, so a replica that missed the delete resurrects it',
     repeats: 'Riak delete_mode immediate; Cassandra with gc_grace_seconds 0: the doomstone',
     patches: [
       {
@@ -97,7 +97,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'epoch-lease-not-stored',
-    bug: 'a start stores the lease of epochs that the last one had: after a crash epochs are given out again',
+    bug: 'startup stores the previous epoch lease, so epochs are reused after a crash',
     repeats: 'riak_kv PR#1094: a counter lease used before it is flushed',
     patches: [
       {
@@ -109,7 +109,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'restored-copy-served',
-    bug: 'a data directory put back to an earlier state is served as if nothing had happened since',
+    bug: 'a rolled-back data directory is served as if it were current',
     repeats: 'riak_kv#679: a backend restored from a backup; Cassandra commit logs of a snapshot',
     patches: [
       {
@@ -121,8 +121,8 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'buffered-dots-not-marked',
-    bug: 'a store does not note that dots left it before they were fsynced, and continues their actors after a power failure',
-    repeats: 'riak_kv#679: after a crash the same dot is made for another value',
+    bug: 'a store does not record that it sent dots before fsyncing them, and reuses their actors after a power failure',
+    repeats: 'riak_kv#679: after a crash, the same dot is assigned to another value',
     patches: [
       {
         file: replica,
@@ -133,13 +133,13 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'damaged-read-as-absent',
-    bug: 'a record that fails its checksum reads as if there were none',
+    bug: 'a record that fails its checksum reads as absent',
     repeats: 'silent corruption, served and replicated; riak_kv#679: "an error is not notfound"',
     patches: [{ file: records, was: 'return corrupt;', becomes: 'return absent;' }],
   },
   {
     name: 'checksum-not-checked',
-    bug: 'what the disk returns is believed',
+    bug: 'checksums are not verified',
     repeats: 'stores without checksums of their own: LMDB, LevelDB without verify_checksums',
     patches: [
       {
@@ -156,7 +156,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'damage-replaced-by-a-write',
-    bug: 'a write is stored over a damaged record, and the replica vouches for less than it acknowledged',
+    bug: 'a write overwrites a corrupt record, so the replica silently loses versions that it acknowledged',
     repeats: 'Cassandra: a corrupt table dropped and filled by new writes only',
     patches: [
       {
@@ -173,7 +173,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'failed-disk-read-as-absent',
-    bug: 'an error of the disk reads as if there were no record',
+    bug: 'a disk error reads as an absent record',
     repeats: 'riak_kv#679: "an I/O error on read is not notfound"',
     patches: [
       {
@@ -204,7 +204,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'hint-not-synced',
-    bug: 'a write at ANY is acknowledged when its hints are queued for the disk',
+    bug: 'a write at ANY is acknowledged before its hints are on disk',
     repeats: 'Cassandra: hints in memory count as stored',
     patches: [
       {

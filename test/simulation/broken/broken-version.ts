@@ -1,13 +1,13 @@
 /**
- * Does the net catch fish? A broken version is the store with one known bug brought back: a small patch of the production
- * source, made while the module is loaded (register.ts). No flag for it exists in the product, and src/ never changes.
+ * Planted bugs test whether the simulator detects real failures. Each one is a small patch to the production source, applied as the
+ * module loads (register.ts). The product has no flag for it, and the files in src/ never change.
  */
 
 import type { PlanProfile } from '../plan/seed-plan.ts';
 
-/** One exact text of one file, and what takes its place. */
+/** One text replacement in one file. */
 export interface Patch {
-  /** From the root of the repository. */
+  /** Relative to the repository root. */
   readonly file: string;
   /** Must occur exactly once in the file. Line breaks, comments and trailing commas may differ. */
   readonly was: string;
@@ -15,18 +15,18 @@ export interface Patch {
 }
 
 export interface BrokenVersion {
-  /** Words of the bug, with hyphens. */
+  /** A hyphenated name for the bug. */
   readonly name: string;
-  /** What the store does wrong, for a person who reads the table. */
+  /** A description of the incorrect behavior, for the table. */
   readonly bug: string;
-  /** Where this bug was shipped before: a class of published bugs, or the issue of another store. */
+  /** The precedent: a class of published bugs, or an issue in another database. */
   readonly repeats: string;
   readonly patches: readonly Patch[];
-  /** It is looked for in seeds about this. Absent: in seeds as they come. */
+  /** The profile in which to search for the bug. Default: each seed's own profile. */
   readonly profile?: PlanProfile;
 }
 
-/** The source with the version's patches of that file. Throws when one of them does not fit exactly once. */
+/** Applies the bug's patches for one file. Throws unless each patch matches exactly once. */
 export function patchedSource(version: BrokenVersion, file: string, source: string): string {
   let patched = source;
   for (const patch of version.patches) {
@@ -34,8 +34,8 @@ export function patchedSource(version: BrokenVersion, file: string, source: stri
     const parts = patched.split(patternOf(patch.was));
     if (parts.length !== 2) {
       throw new Error(
-        `broken version ${version.name} no longer applies: update it. Its text occurs ${parts.length - 1} times in ` +
-          `${file}, and not once:\n${patch.was}`,
+        `planted bug ${version.name} no longer applies: update it. Its text occurs ${parts.length - 1} times in ` +
+          `${file}, but must occur once:\n${patch.was}`,
       );
     }
     patched = parts.join(patch.becomes);
@@ -55,7 +55,7 @@ function patternOf(code: string): RegExp {
   return new RegExp(tokens.join(gap));
 }
 
-/** The files that the version changes, each once. */
+/** Returns the distinct files that the bug patches. */
 export function filesOf(version: BrokenVersion): readonly string[] {
   return [...new Set(version.patches.map(({ file }) => file))];
 }

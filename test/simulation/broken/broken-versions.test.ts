@@ -13,7 +13,7 @@ const run = promisify(execFile);
 const sourceOf = (file: string): string => readFileSync(join(root, file), 'utf8');
 
 describe.each(allBrokenVersions)('$name', (version) => {
-  test('applies to the source as it is', () => {
+  test('applies to the current source', () => {
     for (const file of filesOf(version)) {
       expect(file).toMatch(/^src\/.*\.ts$/);
       const source = sourceOf(file);
@@ -23,7 +23,7 @@ describe.each(allBrokenVersions)('$name', (version) => {
     }
   });
 
-  test('tells what it does', () => {
+  test('has a name and descriptions that fit the table', () => {
     expect(version.name).toMatch(/^[a-z]+(-[a-z]+)+$/);
     expect(version.bug).not.toMatch(/[.|\n]/);
     expect(version.repeats).not.toMatch(/[|\n]/);
@@ -35,13 +35,13 @@ test('names are unique', () => {
   expect(new Set(names).size).toBe(names.length);
 });
 
-test('an unknown name is refused with the names that there are', () => {
+test('rejects an unknown name and lists the valid ones', () => {
   expect(() => brokenVersionOf('no-such-bug')).toThrow(
     /"no-such-bug"[\s\S]*\n {2}dots-reused-after-forgetting\n/,
   );
 });
 
-test('a patch that does not fit says which version to update', () => {
+test('a patch that does not apply names the bug to update', () => {
   const file = 'src/a.ts';
   const version: BrokenVersion = {
     name: 'a-bug',
@@ -57,7 +57,7 @@ test('a patch that does not fit says which version to update', () => {
   expect(patchedSource(version, 'src/b.ts', 'x x')).toBe('x x');
 });
 
-/** Prints the counter that the join of two clocks has, of the version if any is named. */
+/** Prints the counters of the join of two vector clocks. */
 const joinScript = `
   const { joinClocks } = await import('./src/core/causality/clocks.ts');
   const dot = (replica, counter) => ({ replica, epoch: 1, counter });
@@ -71,13 +71,13 @@ async function output(script: string, ...flags: string[]): Promise<string> {
   return stdout.trim();
 }
 
-test('a process that preloads a version runs it, and no other process does', async () => {
+test('a preloaded bug affects only its own process', async () => {
   const preload = './test/simulation/broken/register.ts?version=counter-of-both-joined-low';
   expect(await output(joinScript, '--import', preload)).toBe('1,2');
   expect(await output(joinScript)).toBe('2,2');
 });
 
-test('a version is applied before the simulation is imported, and knows which of its files were loaded', async () => {
+test('a bug is applied before the simulation is imported, and tracks which of its files were loaded', async () => {
   const script = `
     const { applyBrokenVersion } = await import('./test/simulation/broken/register.ts');
     const applied = applyBrokenVersion('retry-counts-twice');
@@ -93,7 +93,9 @@ test('a version is applied before the simulation is imported, and knows which of
   expect(third).toBe('');
 });
 
-/** Prints the promises that the record model finds broken, until it finds that one. Its clusters may have a node of release 0.1. */
+/**
+ * Prints the invariants that the record model finds violated, until it finds the given one. Its clusters may include a 0.1 node.
+ */
 const modelScript = (promise: string): string => `
   const { runRecordModel } = await import('./test/model/record-model.ts');
   const { realRules } = await import('./test/model/record-rules.ts');

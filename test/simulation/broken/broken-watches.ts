@@ -1,4 +1,4 @@
-/** Bugs of watches. */
+/** Bugs in watches. */
 
 import type { BrokenVersion } from './broken-version.ts';
 
@@ -7,14 +7,14 @@ const feed = 'src/watch/change-feed.ts';
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {
     name: 'change-told-before-stored',
-    bug: 'a change is told while the disk still has the state before it',
+    bug: 'a change is delivered while the disk still has the previous state',
     repeats:
-      'change feeds that read beside the write: the event comes with the old value, and the new one is never told',
+      'change feeds that race with the write: the event has the old value, and the new one is never delivered',
     patches: [{ file: feed, was: 'if (wait !== undefined) stored.add(wait);', becomes: '' }],
   },
   {
     name: 'log-name-used-again',
-    bug: 'after a restart the log of changes has the name that it had before, and the same numbers mean other changes',
+    bug: 'the change log reuses its name after a restart, so the same offsets refer to different changes',
     repeats: 'offsets that outlive the log they point into',
     patches: [
       {
@@ -26,8 +26,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'two-homes-followed-at-once',
-    bug: 'every home tells of all its keys, and not only of those that are followed there',
-    repeats: 'consumers that read several replicas without order: states go back',
+    bug: 'every replica reports all of its keys, not only those that the watch follows there',
+    repeats: 'consumers that read several replicas without ordering, so states go backward',
     patches: [
       {
         file: 'src/watch/followed-share.ts',
@@ -38,15 +38,14 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'gap-not-told',
-    bug: 'a watch goes on at another home and does not say that changes may be missing',
-    repeats: 'subscriptions that are made again in silence',
+    bug: 'a watch moves to another replica without reporting a gap',
+    repeats: 'silent resubscriptions',
     patches: [{ file: 'src/watch/watch-run.ts', was: 'isGap = true;', becomes: '' }],
   },
   {
     name: 'watch-moves-too-early',
-    bug: 'a watch goes on in the log of another home behind a comparison whose repairs the client has not been told yet',
-    repeats:
-      'replicas that take over at the newest offset that they were told, whatever the consumer has read',
+    bug: 'a watch resumes on another replica after an anti-entropy exchange whose repairs the client has not received yet',
+    repeats: 'replicas that take over at the newest known offset, regardless of what the consumer has read',
     patches: [
       {
         file: 'src/core/watch/compared-replicas.ts',
@@ -57,7 +56,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'watch-moves-to-the-end',
-    bug: 'a watch that moves to another home goes on at the end of its log',
+    bug: 'a watch that moves to another replica resumes at the end of its log',
     repeats: 'consumers that start at the newest offset after a failover',
     patches: [
       {
@@ -69,27 +68,27 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'place-read-after-the-comparison',
-    bug: 'a home is asked how far its log has come when a comparison has ended, so what it took meanwhile is passed over',
-    repeats: 'a copy and the offset behind it that are read in the wrong order',
+    bug: 'the log position of a replica is read after an anti-entropy exchange, so writes during the exchange are skipped',
+    repeats: 'a snapshot and its log offset that are read in the wrong order',
     patches: [
       {
         file: 'src/repair/anti-entropy/exchange-run.ts',
         was: 'const ended = await this.#peer.end();',
-        // Beside the last question, so that comparisons take no longer than they would.
+        // Run it concurrently with the last request, so that exchanges take no longer than usual.
         becomes: 'const [ended] = await Promise.all([this.#peer.end(), this.#peer.readTree(0, [])]);',
       },
     ],
   },
   {
     name: 'events-queued-for-each-watcher',
-    bug: 'changes are read and queued for a client that does not take them',
+    bug: 'changes are queued for a client that does not consume them',
     repeats: 'etcd and others: a slow watcher fills the memory of the server',
     patches: [{ file: 'src/watch/watch-round.ts', was: 'await this.#telling;', becomes: '' }],
   },
   {
     name: 'watch-begins-unsettled',
-    bug: 'a client is told to read before other homes hold what the followed one has',
-    repeats: 'a list and a watch that do not meet: what is written between them is in neither',
+    bug: 'a watch reports that it is synced before the other replicas have the writes of the followed one',
+    repeats: 'a gap between a list and a watch: writes in between appear in neither',
     patches: [
       {
         file: 'src/watch/settled-changes.ts',

@@ -9,7 +9,7 @@ const found: Finding = {
   spoiled: [],
 };
 
-test('a row says how many seeds were needed, and who saw it', () => {
+test('a row has the number of seeds needed and the checkers that failed', () => {
   const rows = tableOf([found, { ...found, sighting: undefined }]).split('\n');
   expect(rows.slice(2)).toEqual([
     '| `a-bug` | it lies | other#1 | 7 | no-loss, crash |',
@@ -17,10 +17,10 @@ test('a row says how many seeds were needed, and who saw it', () => {
   ]);
 });
 
-test('the table takes the place between the marks, and nothing else', () => {
+test('the table replaces only the text between the markers', () => {
   const document = 'a\n<!-- broken-versions:begin -->\nold\n<!-- broken-versions:end -->\nb\n';
   const written = withTable(document, 'new');
   expect(written).toBe('a\n<!-- broken-versions:begin -->\nnew\n<!-- broken-versions:end -->\nb\n');
   expect(withTable(written, 'new')).toBe(written);
-  expect(() => withTable('no marks', 'new')).toThrow(/no place between/);
+  expect(() => withTable('no markers', 'new')).toThrow(/must contain the markers/);
 });

@@ -1,4 +1,4 @@
-/** The process that hunt.ts starts: `hunt-process.ts VERSION FROM TO PROFILE`. An empty VERSION is the store as it is. */
+/** The process that hunt.ts starts: `hunt-process.ts VERSION FROM TO PROFILE`. An empty VERSION runs the unpatched source. */
 
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import type { HuntLine } from './hunt.ts';
@@ -12,7 +12,7 @@ async function hunt(name: string, from: number, to: number): Promise<void> {
   const { runSeed } = await import('../simulation.ts');
   const { planOf } = await import('../plan/generate-plan.ts');
   const notLoaded = applied?.notLoaded() ?? [];
-  // A patch in a file that the simulation does not load would be looked for in vain.
+  // The simulation can't detect a patch in a file that it doesn't load.
   if (notLoaded.length > 0) throw new Error(`the simulation does not load ${notLoaded.join(', ')}`);
   for (let seed = from; seed <= to; seed++) {
     say({ begins: seed });

@@ -1,6 +1,5 @@
 /**
- * Looks for the first seed that sees a broken version, in a process of its own: the version's patches are made while the
- * store is loaded, so a process holds one version and no other.
+ * Searches for the first seed that detects a planted bug. Patches are applied at load time, so each search needs its own process.
  */
 
 import { spawn } from 'node:child_process';
@@ -10,35 +9,34 @@ import { fileURLToPath } from 'node:url';
 import type { PlanProfile } from '../plan/seed-plan.ts';
 import { seedProcessEnvironment, seedProcessFlags } from '../tool/process-options.ts';
 
-/** What to look for, and where. */
 export interface HuntOptions {
-  /** `undefined`: the store as it is, in which nothing should be found. */
+  /** The name of the bug, or `undefined` for the unpatched source, which should pass. */
   readonly version: string | undefined;
-  /** As if all seeds were about this. */
+  /** Overrides the profile of every seed. */
   readonly profile?: PlanProfile | undefined;
   readonly from: number;
-  /** Included. */
+  /** Inclusive. */
   readonly to: number;
 }
 
-/** The run that saw it. */
+/** The run that detected the bug. */
 export interface Sighting {
   readonly seed: number;
-  /** Those that complained, each once; `crash` for an exception, `hang` and `death` for the process as a whole. */
+  /** The distinct checkers that failed. `crash` means an exception, and `hang` and `death` refer to the whole process. */
   readonly checkers: readonly string[];
-  /** Of the first complaint. */
+  /** The message of the first violation. */
   readonly message: string;
 }
 
-/** What the process says, a line each. */
+/** One line of the child process's output. */
 export type HuntLine =
   | { readonly begins: number }
   | { readonly sighted: Sighting }
   | { readonly ended: true };
 
-/** A seed that takes longer than this hangs: a broken store may go round for ever. */
+/** A seed that takes longer than this is considered hung, because a planted bug can cause an infinite loop. */
 const hangMs = 120_000;
-/** So much of what a process said on stderr is told. */
+/** The maximum number of stderr characters to report. */
 const tailLength = 8_000;
 
 /** A hunt runs in virtual time, so it can yield the CPU to tests that depend on real time. */
@@ -46,7 +44,7 @@ const niceness = 5;
 
 const huntProcess = fileURLToPath(new URL('./hunt-process.ts', import.meta.url));
 
-/** Starts the process and waits for its end. Rejects when it could not even begin: the patches do not fit, for one. */
+/** Runs the search in a child process. Rejects if it can't start, for example because a patch doesn't apply. */
 export async function hunt({ version, profile, from, to }: HuntOptions): Promise<Sighting | undefined> {
   const child = spawn(
     process.execPath,
@@ -81,10 +79,10 @@ export async function hunt({ version, profile, from, to }: HuntOptions): Promise
   if (last !== undefined && 'sighted' in last) return last.sighted;
   if (last !== undefined && 'ended' in last) return undefined;
   if (seed === undefined)
-    throw new Error(`the process of ${version ?? 'the store'} did not begin:\n${stderr}`);
-  // Killed by somebody else, or for lack of memory on this machine: that says nothing about the version.
+    throw new Error(`the process of ${version ?? 'the store'} did not start:\n${stderr}`);
+  // An external kill, such as by the OOM killer, isn't evidence of the bug.
   if (!hung && (signal === 'SIGKILL' || signal === 'SIGTERM' || signal === 'SIGINT'))
-    throw new Error(`the process of ${version ?? 'the store'} was ended by ${signal} at seed ${seed}`);
+    throw new Error(`the process of ${version ?? 'the store'} was killed by ${signal} at seed ${seed}`);
   return hung
     ? { seed, checkers: ['hang'], message: `the run did not end within ${hangMs / 1000} s` }
     : { seed, checkers: ['death'], message: `the process died: ${stderr}` };

@@ -1,11 +1,10 @@
 /**
- * `npm run simulate:broken`: how many seeds the simulator needs to see each broken version, as a Markdown table.
+ * `npm run simulate:broken` prints a Markdown table of how many seeds the simulator needs to detect each planted bug.
  *
  *     node test/simulation/broken/measure.ts [NAME...] [--seeds 500] [--jobs 2] [--json] [--write]
  *
- * A sighting counts only when the store as it is has nothing to complain of in the same run. `--write` puts the table into
- * test/simulation/README.md and the seeds into found-by.json, from which the tests run them again. Ends with exit code 1
- * when a version was not found.
+ * A detection counts only if the same seed passes without the bug. `--write` updates the table in test/simulation/README.md and the
+ * seeds in found-by.json, which the tests replay. Exits with code 1 if a bug wasn't detected.
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
@@ -38,7 +37,7 @@ async function measure(version: BrokenVersion, seeds: number): Promise<Finding> 
   return { version, seeds, sighting: undefined, spoiled };
 }
 
-/** Two at a time, so that the processes share the machine and not one version's seeds. */
+/** Measures `jobs` bugs in parallel. The seeds of one bug run sequentially. */
 async function measureAll(
   versions: readonly BrokenVersion[],
   { seeds, jobs }: { readonly seeds: number; readonly jobs: number },
@@ -57,13 +56,13 @@ async function measureAll(
 }
 
 function progressText({ version, seeds, sighting, spoiled }: Finding): string {
-  const aside = spoiled.length === 0 ? '' : ` (the store itself fails at ${spoiled.join(', ')})`;
+  const aside = spoiled.length === 0 ? '' : ` (the unpatched source fails at ${spoiled.join(', ')})`;
   if (sighting === undefined) return `${version.name}: not found in ${seeds} seeds${aside}`;
   const { seed, checkers, message } = sighting;
   return `${version.name}: seed ${seed}, ${checkers.join(', ')}: ${message.split('\n', 1)[0]}${aside}`;
 }
 
-/** Replaces the seeds of the versions that were measured, and leaves the others. */
+/** Updates the seeds of the measured bugs, and keeps the rest. */
 async function writeFoundBy(findings: readonly Finding[]): Promise<void> {
   const known = JSON.parse(await readFile(foundByFile, 'utf8')) as Record<string, number>;
   for (const { version, sighting } of findings) {
@@ -84,7 +83,7 @@ interface Options {
   readonly write: boolean;
 }
 
-/** What is wrong with them, if something is. */
+/** Returns the options, or an error message. */
 function readOptions(): Options | string {
   try {
     const { values, positionals } = parseArgs({
@@ -98,8 +97,8 @@ function readOptions(): Options | string {
     });
     const [seeds, jobs] = [Number(values.seeds), Number(values.jobs)];
     if (![seeds, jobs].every((number) => Number.isSafeInteger(number) && number >= 1))
-      return '--seeds and --jobs are whole numbers from 1';
-    if (values.write && positionals.length > 0) return '--write needs all versions: leave the names out';
+      return '--seeds and --jobs must be positive integers';
+    if (values.write && positionals.length > 0) return '--write measures all bugs, so it takes no names';
     const versions = positionals.length === 0 ? allBrokenVersions : positionals.map(brokenVersionOf);
     return { versions, seeds, jobs, json: values.json, write: values.write };
   } catch (error) {
@@ -114,7 +113,7 @@ async function main(): Promise<number> {
     return 2;
   }
   const { versions, seeds, jobs, json, write } = options;
-  // Now, and not after hours of hunting.
+  // Check the markers before the search, which takes hours.
   if (write) withTable(await readFile(documentFile, 'utf8'), '');
   const findings = await measureAll(versions, { seeds, jobs });
   const table = tableOf(findings);

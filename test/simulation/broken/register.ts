@@ -1,6 +1,6 @@
 /**
- * Loads a broken version by its name. Either call `applyBrokenVersion` before the first import of anything under src/, or
- * start the process with `node --import './test/simulation/broken/register.ts?version=NAME'`.
+ * Plants a bug by name. Either call `applyBrokenVersion` before importing anything from src/, or start the process with `node
+ * --import './test/simulation/broken/register.ts?version=NAME'`.
  */
 
 import { brokenVersionOf } from './all-broken-versions.ts';
