@@ -23,51 +23,54 @@ const client = new Client(endpoints);
 const channels = endpoints.map((endpoint) => createChannel(endpoint));
 const stubs = channels.map((channel) => createClient(KeyValueServiceDefinition, channel));
 
-const stubOf = (turn: number): (typeof stubs)[number] => stubs[turn % stubs.length] as (typeof stubs)[number];
-const wireKeyOf = (turn: number): { bucket: string; key: Buffer } => ({
+const stubOf = (index: number): (typeof stubs)[number] =>
+  stubs[index % stubs.length] as (typeof stubs)[number];
+const wireKeyOf = (index: number): { bucket: string; key: Buffer } => ({
   bucket: 'default',
-  key: Buffer.from(keyOf(turn)),
+  key: Buffer.from(keyOf(index)),
 });
 
 {
   // Preload the keys so that every read finds a value.
   await using pipeline = client.pipeline({ inFlight: PIPELINE_IN_FLIGHT });
-  await Promise.all(Array.from({ length: KEYS }, (_, turn) => pipeline.put('default', keyOf(turn), value)));
+  await Promise.all(Array.from({ length: KEYS }, (_, index) => pipeline.put('default', keyOf(index), value)));
 }
-const stubPut = await rate(IN_FLIGHT, (turn) =>
-  stubOf(turn).put({ key: wireKeyOf(turn), value: { data: value } }),
+const stubPut = await rate(IN_FLIGHT, (index) =>
+  stubOf(index).put({ key: wireKeyOf(index), value: { data: value } }),
 );
-const clientPut = await rate(IN_FLIGHT, (turn) => client.put('default', keyOf(turn), value));
-const onePut = await rate(1, (turn) => client.put('default', keyOf(turn), value));
-const pipelinePut = await pipelined((pipeline, turn) => pipeline.put('default', keyOf(turn), value));
-const stubGet = await rate(IN_FLIGHT, (turn) => stubOf(turn).get({ key: wireKeyOf(turn) }));
-const clientGet = await rate(IN_FLIGHT, (turn) => client.get('default', keyOf(turn)));
-const oneGet = await rate(1, (turn) => client.get('default', keyOf(turn)));
-const pipelineGet = await pipelined((pipeline, turn) => pipeline.get('default', keyOf(turn)));
+const clientPut = await rate(IN_FLIGHT, (index) => client.put('default', keyOf(index), value));
+const onePut = await rate(1, (index) => client.put('default', keyOf(index), value));
+const pipelinePut = await pipelined((pipeline, index) => pipeline.put('default', keyOf(index), value));
+const stubGet = await rate(IN_FLIGHT, (index) => stubOf(index).get({ key: wireKeyOf(index) }));
+const clientGet = await rate(IN_FLIGHT, (index) => client.get('default', keyOf(index)));
+const oneGet = await rate(1, (index) => client.get('default', keyOf(index)));
+const pipelineGet = await pipelined((pipeline, index) => pipeline.get('default', keyOf(index)));
 
 client.close();
 for (const channel of channels) channel.close();
 const figures = { stubGet, clientGet, oneGet, stubPut, clientPut, onePut, pipelineGet, pipelinePut };
 console.log(JSON.stringify({ language: 'typescript', ...figures, inFlight: IN_FLIGHT }));
 
-function keyOf(turn: number): string {
-  return `bench/${turn % KEYS}`;
+function keyOf(index: number): string {
+  return `bench/${index % KEYS}`;
 }
 
-async function pipelined(operation: (pipeline: Pipeline, turn: number) => Promise<unknown>): Promise<number> {
+async function pipelined(
+  operation: (pipeline: Pipeline, index: number) => Promise<unknown>,
+): Promise<number> {
   await using pipeline = client.pipeline({ inFlight: PIPELINE_IN_FLIGHT });
-  return await rate(PIPELINE_IN_FLIGHT, (turn) => operation(pipeline, turn));
+  return await rate(PIPELINE_IN_FLIGHT, (index) => operation(pipeline, index));
 }
 
 /** Returns the operations per second at the given concurrency. The first tenth of the run is an uncounted warmup. */
-async function rate(inFlight: number, operation: (turn: number) => Promise<unknown>): Promise<number> {
+async function rate(inFlight: number, operation: (index: number) => Promise<unknown>): Promise<number> {
   const countFromMs = performance.now() + durationMs / 10;
   const untilMs = performance.now() + durationMs;
-  let turn = 0;
+  let index = 0;
   let counted = 0;
   const worker = async (): Promise<void> => {
     while (performance.now() < untilMs) {
-      await operation(turn++);
+      await operation(index++);
       if (performance.now() >= countFromMs) counted += 1;
     }
   };

@@ -17,7 +17,7 @@ import {
   retryAfterMs,
 } from './failure.ts';
 import type { CallOptions } from './options.ts';
-import { Patience } from './patience.ts';
+import { RetryBudget } from './retry-budget.ts';
 import { pause } from './waiting.ts';
 
 /** The options of one stub call, and the trailer that the server sent. */
@@ -40,7 +40,7 @@ export class StubCall {
 }
 
 /** An operation that can be retried. */
-export interface Operation<Answer> {
+export interface Operation<Result> {
   readonly isWrite: boolean;
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
@@ -49,7 +49,7 @@ export interface Operation<Answer> {
   /** Reports whether part of the operation may have been applied, regardless of the last failure. Omitted if it has no parts. */
   readonly isUncertain?: () => boolean;
   /** Makes one attempt. */
-  send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Answer>;
+  send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
 }
 
 /** The retry state of an operation. */
@@ -79,25 +79,25 @@ export class Attempts {
   }
 
   /** Runs an operation and returns its result. Throws KindredError. */
-  async run<Answer>(operation: Operation<Answer>, options: CallOptions): Promise<Answer> {
-    using patience = prepared(operation.isWrite, () => new Patience(options, this.#defaults));
+  async run<Result>(operation: Operation<Result>, options: CallOptions): Promise<Result> {
+    using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
     let isUncertain = false;
     let last: Endpoint | undefined;
     for (let attempt = 1; ; attempt++) {
       const progress = { attempt, isUncertain };
-      const chosen = await this.#endpoint(operation, patience, last);
-      const result: Answered<Answer> | Failed = await this.#once(operation, chosen, patience, progress);
-      if (result.kind === 'answered') return result.answer;
+      const chosen = await this.#endpoint(operation, budget, last);
+      const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
+      if (result.kind === 'succeeded') return result.value;
 
       const failure: Failure = result.failure;
       isUncertain ||= outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true;
       const waitMs = backoffMs(attempt, Math.random(), retryAfterMs(failure));
       // Don't back off past the deadline.
-      if (attempt >= patience.attempts || !isRetryable(failure) || waitMs >= patience.remainingMs) {
+      if (attempt >= budget.attempts || !isRetryable(failure) || waitMs >= budget.remainingMs) {
         const { isWrite, requestId } = operation;
         throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain });
       }
-      await pause(waitMs, patience.signal);
+      await pause(waitMs, budget.signal);
       if (chosen.kind === 'endpoint') last = chosen.endpoint;
     }
   }
@@ -123,49 +123,49 @@ export class Attempts {
 
   async #endpoint(
     operation: Operation<unknown>,
-    patience: Patience,
+    budget: RetryBudget,
     last: Endpoint | undefined,
   ): Promise<Chosen> {
-    if (patience.signal.aborted) return { kind: 'failed', failure: patience.failure(notSent) };
+    if (budget.signal.aborted) return { kind: 'failed', failure: budget.failure(notSent) };
     const { preferred } = operation;
     if (last === undefined && preferred !== undefined) {
       const isConnected =
-        preferred.isConnected || (await this.#endpoints.connectedSoon(preferred, patience.signal));
+        preferred.isConnected || (await this.#endpoints.connectedSoon(preferred, budget.signal));
       if (isConnected) return { kind: 'endpoint', endpoint: preferred };
     }
-    const found = this.#endpoints.next(last) ?? (await this.#endpoints.connected(patience.signal, last));
-    if (found === 'given-up') return { kind: 'failed', failure: patience.failure(notSent) };
+    const found = this.#endpoints.next(last) ?? (await this.#endpoints.connected(budget.signal, last));
+    if (found === 'given-up') return { kind: 'failed', failure: budget.failure(notSent) };
     if (found === 'unreachable') {
       return { kind: 'failed', failure: noConnection(await this.#endpoints.problems()) };
     }
     return { kind: 'endpoint', endpoint: found };
   }
 
-  async #once<Answer>(
-    operation: Operation<Answer>,
+  async #once<Result>(
+    operation: Operation<Result>,
     chosen: Chosen,
-    patience: Patience,
+    budget: RetryBudget,
     progress: Progress,
-  ): Promise<Answered<Answer> | Failed> {
+  ): Promise<Succeeded<Result> | Failed> {
     if (chosen.kind === 'failed') return chosen;
     const { endpoint } = chosen;
     let call: StubCall | undefined;
     try {
-      call = this.call(patience.signal, patience.remainingMs);
-      return { kind: 'answered', answer: await operation.send(endpoint, call, progress) };
+      call = this.call(budget.signal, budget.remainingMs);
+      return { kind: 'succeeded', value: await operation.send(endpoint, call, progress) };
     } catch (error) {
       // A last-moment error from the server is more informative than the timeout.
-      if (patience.signal.aborted && !(error instanceof ClientError)) {
-        return { kind: 'failed', failure: patience.failure({ isSent: true, endpoint: endpoint.address }) };
+      if (budget.signal.aborted && !(error instanceof ClientError)) {
+        return { kind: 'failed', failure: budget.failure({ isSent: true, endpoint: endpoint.address }) };
       }
       return { kind: 'failed', failure: failureOfCall(error, call?.trailer, endpoint.address) };
     }
   }
 }
 
-interface Answered<Answer> {
-  readonly kind: 'answered';
-  readonly answer: Answer;
+interface Succeeded<Result> {
+  readonly kind: 'succeeded';
+  readonly value: Result;
 }
 
 interface Failed {

@@ -4,7 +4,6 @@
  */
 
 import { ClientError, Status } from 'nice-grpc';
-import { MalformedAnswer, TypeMismatch } from './answer.ts';
 import type { Attempts, StubCall } from './attempts.ts';
 import type { Endpoint } from './endpoints.ts';
 import type { KindredError } from './error.ts';
@@ -20,6 +19,7 @@ import {
 } from './failure.ts';
 import type { ItemStatus } from './gen/kindred/v1/types.ts';
 import type { CallOptions, Causality, Expiry, Key, WriteOptions } from './options.ts';
+import { MalformedResponse, TypeMismatch } from './results.ts';
 import type { ValueLike } from './value.ts';
 
 /** One key of a batch read. */
@@ -34,8 +34,8 @@ export type Mutation =
   | ({ readonly kind: 'delete' } & BatchKey & Causality & WriteOptions);
 
 /** The result of one item. `index` is the item's position in the batch. */
-export type BatchResult<Answer> =
-  | { readonly kind: 'ok'; readonly index: number; readonly answer: Answer }
+export type BatchResult<Result> =
+  | { readonly kind: 'ok'; readonly index: number; readonly answer: Result }
   | { readonly kind: 'failed'; readonly index: number; readonly error: KindredError };
 
 /** One message of the response stream. `index` is the item's position in this attempt's request. */
@@ -59,27 +59,27 @@ interface Item extends OpenItem {
   failure: Failure | undefined;
 }
 
-interface Batch<Response extends ItemResponse, Answer> {
+interface Batch<Response extends ItemResponse, Result> {
   readonly isWrite: boolean;
   readonly size: number;
   /** Returns the request ID of an item, or undefined for reads. */
   requestId(place: number): Uint8Array | undefined;
   send(items: readonly OpenItem[], endpoint: Endpoint, call: StubCall): AsyncIterable<Response>;
   /** Extracts the result from a response that has no error status. */
-  answer(response: Response): Answer | undefined;
+  read(response: Response): Result | undefined;
 }
 
 /** Yields one result per item, in order of arrival. Throws one KindredError for all the items that have no result. */
-export async function* runBatch<Response extends ItemResponse, Answer>(
-  batch: Batch<Response, Answer>,
+export async function* runBatch<Response extends ItemResponse, Result>(
+  batch: Batch<Response, Result>,
   attempts: Attempts,
   options: CallOptions,
-): AsyncGenerator<BatchResult<Answer>, void, undefined> {
+): AsyncGenerator<BatchResult<Result>, void, undefined> {
   const { isWrite } = batch;
   const open = new Set<Item>(
     Array.from({ length: batch.size }, (_, place) => ({ place, isUncertain: false, failure: undefined })),
   );
-  const arrivals = new Arrivals<BatchResult<Answer>>();
+  const arrivals = new Arrivals<BatchResult<Result>>();
   const fail = (item: Item, failure: Failure, attempt: number): void => {
     const { place, isUncertain } = item;
     const requestId = batch.requestId(place);
@@ -140,28 +140,24 @@ export async function* runBatch<Response extends ItemResponse, Answer>(
 /** Fails the attempt if any item has no result. The next attempt waits for the longest delay that any item's failure requests. */
 function throwIfOpen(items: readonly Item[]): void {
   const failures = items.flatMap(({ failure }) => failure ?? []);
-  const unanswered = items.length - failures.length;
-  if (unanswered > 0) {
-    throw new ClientError(
-      '',
-      Status.UNAVAILABLE,
-      `the stream ended with no response for ${unanswered} items`,
-    );
+  const pending = items.length - failures.length;
+  if (pending > 0) {
+    throw new ClientError('', Status.UNAVAILABLE, `the stream ended with no response for ${pending} items`);
   }
   const [slowest] = failures.sort((one, other) => retryAfterMs(other) - retryAfterMs(one));
   if (slowest !== undefined) throw new AttemptFailed(slowest);
 }
 
 /** Converts a response to a result or a failure. A type mismatch fails only this item. */
-function resultOf<Response extends ItemResponse, Answer>(
-  batch: Batch<Response, Answer>,
+function resultOf<Response extends ItemResponse, Result>(
+  batch: Batch<Response, Result>,
   response: Response,
   { address }: Endpoint,
-): { readonly answer: Answer } | Failure {
+): { readonly answer: Result } | Failure {
   if (response.status !== undefined) return failureOfItem(response.status, address);
   try {
-    const answer = batch.answer(response);
-    if (answer === undefined) throw new MalformedAnswer('a batch item has neither a status nor a result');
+    const answer = batch.read(response);
+    if (answer === undefined) throw new MalformedResponse('a batch item has neither a status nor a result');
     return { answer };
   } catch (error) {
     if (error instanceof TypeMismatch) return failureOfMismatch(error, address);

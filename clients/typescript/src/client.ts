@@ -1,14 +1,3 @@
-import {
-  type GetResult,
-  getResultOf,
-  mergedValueOf,
-  type TouchResult,
-  touchResultOf,
-  type WriteOutcomeResult,
-  type WriteResult,
-  writeOutcomeResultOf,
-  writeResultOf,
-} from './answer.ts';
 import { Attempts, type Progress, type StubCall } from './attempts.ts';
 import { type BatchKey, type BatchResult, type Mutation, type OpenItem, runBatch } from './batch.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
@@ -45,6 +34,17 @@ import { wireKey } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
 import { asSent, itemAsSent, itemRequestId, newRequestId, Requests } from './requests.ts';
 import type { Resolver } from './resolver.ts';
+import {
+  type GetResult,
+  getResultOf,
+  mergedValueOf,
+  type TouchResult,
+  touchResultOf,
+  type WriteOutcomeResult,
+  type WriteResult,
+  writeOutcomeResultOf,
+  writeResultOf,
+} from './results.ts';
 import type { StreamCalls } from './resumed-stream.ts';
 import { type KeyPlacement, Routing } from './routing.ts';
 import {
@@ -251,7 +251,7 @@ export class Client {
             { ...request, keys: items.flatMap(({ place }) => request.keys[place] ?? []) },
             call,
           ),
-        answer: ({ result }) => (result === undefined ? undefined : getResultOf(result)),
+        read: ({ result }) => (result === undefined ? undefined : getResultOf(result)),
       },
       this.#attempts,
       options,
@@ -282,7 +282,7 @@ export class Client {
         requestId: (place) => requestIds[place],
         send: (items, { keyValue }, call) =>
           keyValue.batchWrite({ mutations: items.flatMap(writeAsSent) }, call),
-        answer: ({ result }) =>
+        read: ({ result }) =>
           result === undefined || result.$case === 'update' ? undefined : writeResultOf(result.value),
       },
       this.#attempts,
@@ -438,13 +438,13 @@ export class Client {
     };
   }
 
-  #run<Answer>(
+  #run<Result>(
     bucket: string,
     key: Key,
     requestId: Uint8Array | undefined,
     options: CallOptions,
-    send: (endpoint: Endpoint, call: StubCall, progress: Progress) => Promise<Answer>,
-  ): Promise<Answer> {
+    send: (endpoint: Endpoint, call: StubCall, progress: Progress) => Promise<Result>,
+  ): Promise<Result> {
     this.#throwIfClosed(requestId);
     const preferred = this.#isRoutedDirectly ? this.#routing.preferred(bucket, key) : undefined;
     return this.#attempts.run({ isWrite: requestId !== undefined, requestId, preferred, send }, options);

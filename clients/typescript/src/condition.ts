@@ -1,10 +1,16 @@
 /** Conditional writes, which require a bucket with `conflict_policy: linearizable`. */
 
-import { type GetResult, getResultOf, MalformedAnswer, type WriteResult, writeResultOf } from './answer.ts';
 import { Context } from './context.ts';
-import { ArgumentRefused } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import type { DeleteResponse, PutResponse, Condition as WireCondition } from './gen/kindred/v1/kv.ts';
 import type { CallOptions, WriteOptions } from './options.ts';
+import {
+  type GetResult,
+  getResultOf,
+  MalformedResponse,
+  type WriteResult,
+  writeResultOf,
+} from './results.ts';
 import { Value } from './value.ts';
 
 /**
@@ -66,12 +72,12 @@ export function wireCondition(condition: Condition): WireCondition {
     const { revision } = condition;
     if (Number.isSafeInteger(revision) && revision >= 0)
       return { test: { $case: 'revision', value: revision } };
-    throw new ArgumentRefused('condition.revision', `invalid revision ${revision}`);
+    throw new InvalidArgument('condition.revision', `invalid revision ${revision}`);
   }
   if (typeof condition === 'object' && 'data' in condition) {
     return { test: { $case: 'data', value: new Value(condition.data).data } };
   }
-  throw new ArgumentRefused('condition', "must be 'absent', 'present', { revision } or { data }");
+  throw new InvalidArgument('condition', "must be 'absent', 'present', { revision } or { data }");
 }
 
 /** Converts the response of a conditional write. `isUncertain` is true if an earlier attempt may have been applied. */
@@ -82,7 +88,7 @@ export function compareResultOf(
 ): CompareResult {
   const { applied, revision, current } = response;
   if (applied === undefined || revision === undefined)
-    throw new MalformedAnswer('the response has no revision');
+    throw new MalformedResponse('the response has no revision');
   if (applied) return { ...writeResultOf(response), applied, revision };
   // With a revision condition, the server always knows whether an earlier attempt was applied.
   const isFinal = !isUncertain || (typeof condition === 'object' && 'revision' in condition);

@@ -6,13 +6,13 @@ export interface ConnectionProblem {
   /** Undefined if gRPC gave no reason. */
   readonly text: string | undefined;
   /** True if the problem persists until an operator changes a certificate, a clock or a setting. */
-  readonly isMistake: boolean;
+  readonly isMisconfigured: boolean;
 }
 
 const certificate = 'the certificate of the node';
 
 /** Known TLS errors. A pattern's first capture group holds any additional detail from the library. */
-const mistakes: readonly (readonly [RegExp, string])[] = [
+const tlsErrors: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
     'the port speaks plain text, and not TLS: leave tls out, or set up TLS on the node',
@@ -48,24 +48,26 @@ export function connectionProblem(
     ?.replace(/\.?\s*Resolution note:.*$/s, '')
     .replace(/^No connection established\. Last error: (?:Error: )?/, '');
   if (words === undefined || /^(?:null|undefined)?$/.test(words)) {
-    return { address, text: undefined, isMistake: false };
+    return { address, text: undefined, isMisconfigured: false };
   }
-  for (const [pattern, meaning] of mistakes) {
+  for (const [pattern, meaning] of tlsErrors) {
     const found = pattern.exec(words);
     if (found === null) continue;
     const isOfTime = /expired|not valid yet/.test(meaning);
     const more = isOfTime ? `the clock here says ${new Date(wallMs).toISOString().slice(0, 19)}Z` : found[1];
-    return { address, text: more === undefined ? meaning : `${meaning} (${more})`, isMistake: true };
+    return { address, text: more === undefined ? meaning : `${meaning} (${more})`, isMisconfigured: true };
   }
   const known = others.find(([pattern]) => pattern.test(words));
-  return { address, text: known?.[1] ?? words, isMistake: false };
+  return { address, text: known?.[1] ?? words, isMisconfigured: false };
 }
 
 /** Returns one message for all endpoints, with the most informative cause. */
 export function noConnectionText(problems: readonly ConnectionProblem[]): string {
-  const told = problems.find(({ isMistake }) => isMistake) ?? problems.find(({ text }) => text !== undefined);
+  const best =
+    problems.find(({ isMisconfigured }) => isMisconfigured) ??
+    problems.find(({ text }) => text !== undefined);
   const addresses = (of: readonly ConnectionProblem[]): string => of.map(({ address }) => address).join(', ');
-  if (told === undefined) return `no connection to ${addresses(problems)}`;
-  const rest = problems.filter((problem) => problem !== told);
-  return `no connection to ${told.address}: ${told.text}${rest.length === 0 ? '' : `; nor to ${addresses(rest)}`}`;
+  if (best === undefined) return `no connection to ${addresses(problems)}`;
+  const rest = problems.filter((problem) => problem !== best);
+  return `no connection to ${best.address}: ${best.text}${rest.length === 0 ? '' : `; nor to ${addresses(rest)}`}`;
 }

@@ -56,7 +56,7 @@ class Field {
 
   /** Applies a change and returns the field's new value. */
   async change(action: Action): Promise<MergedValue> {
-    return await this.shown(await this.update(action));
+    return await this.valueAfter(await this.update(action));
   }
 
   update(action: Action): Promise<Updated> {
@@ -64,7 +64,7 @@ class Field {
   }
 
   /** Returns the field's value after an update, and reads it if the response omitted it. */
-  async shown({ value }: Updated): Promise<MergedValue> {
+  async valueAfter({ value }: Updated): Promise<MergedValue> {
     return value === undefined ? await this.read() : fieldOf(value, this.#path);
   }
 
@@ -85,7 +85,7 @@ const nothing: MergedValue = { fields: {}, assign: undefined, set: undefined, on
 interface Sum {
   amount: bigint;
   isSent: boolean;
-  answer: Promise<bigint>;
+  result: Promise<bigint>;
 }
 
 /** A counter that includes all concurrent additions. */
@@ -110,23 +110,23 @@ export class Counter {
     const last = this.#last;
     if (last !== undefined && !last.isSent && isInt64(last.amount + added)) {
       last.amount += added;
-      return last.answer;
+      return last.result;
     }
-    const next: Omit<Sum, 'answer'> = { amount: added, isSent: false };
+    const next: Omit<Sum, 'result'> = { amount: added, isSent: false };
     const send = (): Promise<bigint> => {
       next.isSent = true;
       return this.#send(next.amount);
     };
     // Defer the send, because other callers that just received a result are probably about to add again.
-    const before: Promise<unknown> = last?.answer ?? Promise.resolve();
-    const answer = before.then(send, send);
-    const sum: Sum = Object.assign(next, { answer });
+    const before: Promise<unknown> = last?.result ?? Promise.resolve();
+    const result = before.then(send, send);
+    const sum: Sum = Object.assign(next, { result });
     this.#last = sum;
     const isOver = (): void => {
       if (this.#last === sum) this.#last = undefined;
     };
-    answer.then(isOver, isOver);
-    return answer;
+    result.then(isOver, isOver);
+    return result;
   }
 
   subtract(amount: number | bigint = 1): Promise<bigint> {

@@ -141,18 +141,18 @@ function securityOf(
 export class Endpoints {
   readonly #tls: TlsOptions | undefined;
   /** True if the client has a token but no TLS. A plaintext token must not leave this machine. */
-  readonly #staysHere: boolean;
-  readonly #inTurn: readonly Endpoint[];
+  readonly #isLoopbackOnly: boolean;
+  readonly #rotation: readonly Endpoint[];
   /** Also includes the endpoints that direct routing discovered, which aren't in the rotation. */
   readonly #byAddress = new Map<string, Endpoint>();
-  #turn = 0;
+  #cursor = 0;
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
   readonly #closing = new AbortController();
 
   /** Throws TypeError if an address is invalid, or if the token would be sent to another machine in plaintext. */
   constructor(addresses: readonly string[], tls: TlsOptions | undefined, hasToken = false) {
-    this.#staysHere = hasToken && tls === undefined;
+    this.#isLoopbackOnly = hasToken && tls === undefined;
     if (addresses.length === 0) throw new TypeError('a client needs at least one endpoint');
     for (const address of addresses) {
       if (!/^[^/]+:\d+$/.test(address))
@@ -161,7 +161,7 @@ export class Endpoints {
         throw new TypeError(`cannot send the token to ${address} in plaintext: connect with tls`);
     }
     this.#tls = tls;
-    this.#inTurn = [...new Set(addresses)].map((address) => this.at(address));
+    this.#rotation = [...new Set(addresses)].map((address) => this.at(address));
   }
 
   get isClosed(): boolean {
@@ -175,7 +175,7 @@ export class Endpoints {
 
   /** Reports whether calls are allowed to this address. */
   mayUse(address: string): boolean {
-    return !this.#staysHere || LOOPBACK.test(address);
+    return !this.#isLoopbackOnly || LOOPBACK.test(address);
   }
 
   /** Returns the endpoint for an address, creating it if necessary. Only the constructor's addresses are in the rotation. */
@@ -183,7 +183,7 @@ export class Endpoints {
     const known = this.#byAddress.get(address);
     if (known !== undefined) return known;
     // A proxy would take the token off this machine.
-    const options = this.#staysHere ? { 'grpc.enable_http_proxy': 0 } : {};
+    const options = this.#isLoopbackOnly ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
@@ -193,7 +193,7 @@ export class Endpoints {
   /** Closes the endpoints that direct routing discovered and that aren't in `addresses`. Their in-flight calls can finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
-      if (addresses.has(address) || this.#inTurn.includes(endpoint)) continue;
+      if (addresses.has(address) || this.#rotation.includes(endpoint)) continue;
       this.#byAddress.delete(address);
       endpoint.close();
     }
@@ -205,8 +205,8 @@ export class Endpoints {
    */
   next(last?: Endpoint): Endpoint | undefined {
     let again: Endpoint | undefined;
-    for (let passed = 0; passed < this.#inTurn.length; passed++) {
-      const endpoint = this.#inTurn[this.#turn++ % this.#inTurn.length] as Endpoint;
+    for (let passed = 0; passed < this.#rotation.length; passed++) {
+      const endpoint = this.#rotation[this.#cursor++ % this.#rotation.length] as Endpoint;
       if (endpoint.isConnected) {
         if (endpoint !== last) return endpoint;
         again = endpoint;
@@ -227,14 +227,14 @@ export class Endpoints {
       const endpoint = this.next(last);
       if (endpoint !== undefined) return endpoint;
       if (signal.aborted) return 'given-up';
-      if (this.isClosed || !this.#inTurn.some((one) => one.connect())) return 'unreachable';
+      if (this.isClosed || !this.#rotation.some((one) => one.connect())) return 'unreachable';
       await resolvedOrAborted(changed, signal);
     }
   }
 
   /** Returns why each endpoint in the rotation is unreachable. Concurrent callers share one result. */
   problems(): Promise<readonly ConnectionProblem[]> {
-    this.#problems ??= Promise.all(this.#inTurn.map((endpoint) => endpoint.problem())).finally(() => {
+    this.#problems ??= Promise.all(this.#rotation.map((endpoint) => endpoint.problem())).finally(() => {
       this.#problems = undefined;
     });
     return this.#problems;

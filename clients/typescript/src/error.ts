@@ -154,8 +154,8 @@ export class ConflictError extends KindredError {
  * An argument that the client rejects before sending anything. A caller that knows the kind of operation converts it to a {@link
  * KindredError}.
  */
-export class ArgumentRefused extends Error {
-  override readonly name = 'ArgumentRefused';
+export class InvalidArgument extends Error {
+  override readonly name = 'InvalidArgument';
   readonly field: string;
   readonly reason: ErrorReason;
 

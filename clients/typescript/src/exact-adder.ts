@@ -11,7 +11,7 @@ import type { MergedValue } from './gen/kindred/v1/types.ts';
 export interface CounterField {
   update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
   /** Returns the field's value after an update. */
-  shown(updated: Pick<UpdateResponse, 'value'>): Promise<MergedValue>;
+  valueAfter(updated: Pick<UpdateResponse, 'value'>): Promise<MergedValue>;
 }
 
 /** This writer's row in the counter. */
@@ -21,7 +21,7 @@ interface Row {
   /** The total that is known to be counted. */
   total: bigint;
   /** True if a failed call may have counted more. The next successful call overwrites that amount. */
-  isUnsettled: boolean;
+  isUncertain: boolean;
 }
 
 export class ExactAdder {
@@ -34,7 +34,7 @@ export class ExactAdder {
 
   /** Must not be called concurrently. */
   async add(amount: bigint): Promise<MergedValue> {
-    return await this.#field.shown(await this.#count(amount));
+    return await this.#field.valueAfter(await this.#count(amount));
   }
 
   async #count(amount: bigint): Promise<Pick<UpdateResponse, 'value'>> {
@@ -46,15 +46,15 @@ export class ExactAdder {
       try {
         const updated = await this.#field.update({ $case: 'runningTotal', value });
         row.total = total;
-        row.isUnsettled = false;
+        row.isUncertain = false;
         return updated;
       } catch (error) {
         const failure = error instanceof KindredError ? error : undefined;
-        if (failure?.outcome !== 'NOT_APPLIED') row.isUnsettled = true;
+        if (failure?.outcome !== 'NOT_APPLIED') row.isUncertain = true;
         if (failure?.reason !== 'WRITER_EXPIRED') throw error;
         this.#row = undefined;
         // A new row can't undo an amount that may have been counted, so report the error to the caller.
-        if (isNew || row.isUnsettled) throw error;
+        if (isNew || row.isUncertain) throw error;
       }
     }
   }
@@ -62,7 +62,7 @@ export class ExactAdder {
   async #present(amount: bigint): Promise<Row> {
     if (this.#row !== undefined && !isInt64(this.#row.total + amount)) {
       // The total would overflow 64 bits, so start a new row. First undo any uncertain amount, which the new row couldn't do.
-      if (this.#row.isUnsettled) await this.#count(0n);
+      if (this.#row.isUncertain) await this.#count(0n);
       this.#row = undefined;
     }
     this.#row ??= await this.#begin();
@@ -73,7 +73,7 @@ export class ExactAdder {
     const value = { writerId: new Uint8Array(0), sequence: 0, total: '0' };
     const { writerId } = await this.#field.update({ $case: 'runningTotal', value });
     if (writerId === undefined) throw new Error('the response has no writer_id');
-    return { writerId, sequence: 0, total: 0n, isUnsettled: false };
+    return { writerId, sequence: 0, total: 0n, isUncertain: false };
   }
 }
 

@@ -4,11 +4,10 @@
  */
 
 import { ClientError, type Metadata, Status } from 'nice-grpc';
-import { TypeMismatch } from './answer.ts';
 import { type ConnectionProblem, noConnectionText } from './connection-problem.ts';
 import {
-  ArgumentRefused,
   errorDetailOf,
+  InvalidArgument,
   KindredError,
   type StatusCode,
   statusCodeOf,
@@ -21,6 +20,7 @@ import {
   type ItemStatus,
   WriteOutcome as WireOutcome,
 } from './gen/kindred/v1/types.ts';
+import { TypeMismatch } from './results.ts';
 
 /** The failure of one attempt. */
 export interface Failure {
@@ -283,7 +283,7 @@ export function prepared<Request>(isWrite: boolean, prepare: () => Request): Req
   try {
     return prepare();
   } catch (error) {
-    throw error instanceof ArgumentRefused ? error.toError(isWrite) : error;
+    throw error instanceof InvalidArgument ? error.toError(isWrite) : error;
   }
 }
 

@@ -1,6 +1,5 @@
 /** The keys and states that scans and watches yield. */
 
-import { type GetResult, getResultOf } from './answer.ts';
 import { Context } from './context.ts';
 import type { GetResponse } from './gen/kindred/v1/kv.ts';
 import {
@@ -11,6 +10,7 @@ import {
 } from './gen/kindred/v1/types.ts';
 import { placeOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
+import { type GetResult, getResultOf } from './results.ts';
 
 /** A range of keys in a bucket or group. Omitted bounds are open. A range in a bucket excludes the keys in its groups. */
 export interface KeyRange {

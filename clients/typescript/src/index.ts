@@ -1,14 +1,3 @@
-export type {
-  Absent,
-  Conflict,
-  Found,
-  GetResult,
-  ReadReport,
-  TouchResult,
-  WriteOutcomeResult,
-  WriteReport,
-  WriteResult,
-} from './answer.ts';
 export type { BatchKey, BatchResult, Mutation } from './batch.ts';
 export { Client, type ClientOptions } from './client.ts';
 export type { Applied, CompareOptions, CompareResult, Condition, NotApplied } from './condition.ts';
@@ -55,6 +44,17 @@ export type {
 } from './options.ts';
 export type { Pipeline, PipelineOptions } from './pipeline.ts';
 export { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
+export type {
+  Absent,
+  Conflict,
+  Found,
+  GetResult,
+  ReadReport,
+  TouchResult,
+  WriteOutcomeResult,
+  WriteReport,
+  WriteResult,
+} from './results.ts';
 export type { StreamOptions } from './resumed-stream.ts';
 export type { KeyPlacement } from './routing.ts';
 export type {

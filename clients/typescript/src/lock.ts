@@ -3,7 +3,7 @@
 import { hostname } from 'node:os';
 import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
-import { ArgumentRefused, KindredError, ownDetail } from './error.ts';
+import { InvalidArgument, KindredError, ownDetail } from './error.ts';
 import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
 
 /** Options for acquiring a lock. */
@@ -79,7 +79,7 @@ export async function acquireLock(
 ): Promise<Lock> {
   const { ttlMs = TTL_MS_DEFAULT, waitMs = Number.POSITIVE_INFINITY, signal } = options;
   const { holder = `${hostname()} ${process.pid}` } = options;
-  if (!(ttlMs > 0)) throw new ArgumentRefused('ttl', 'must be greater than zero').toError(true);
+  if (!(ttlMs > 0)) throw new InvalidArgument('ttl', 'must be greater than zero').toError(true);
   // A response that arrives after the lock has expired is useless.
   const call = { ttlMs, timeoutMs: Math.min(timeoutMs, ttlMs), signal };
   const key = new LockKey(client, { bucket, name, holder }, call);

@@ -1,7 +1,7 @@
 /** Call options and their conversion to protobuf messages. */
 
 import type { Context } from './context.ts';
-import { ArgumentRefused } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import type { Duration } from './gen/google/protobuf/duration.ts';
 import type { Timestamp } from './gen/google/protobuf/timestamp.ts';
 import type { PutRequest, TouchRequest } from './gen/kindred/v1/kv.ts';
@@ -124,7 +124,7 @@ export interface BatchWriteOptions extends WriteOptions, CallOptions {}
 export function keyBytes(key: Key): Uint8Array {
   if (typeof key === 'string') return Buffer.from(key);
   if (key instanceof Uint8Array) return key;
-  throw new ArgumentRefused('key.key', 'must be a string or a Uint8Array');
+  throw new InvalidArgument('key.key', 'must be a string or a Uint8Array');
 }
 
 /** `name` is a bucket or `bucket/group`. */
@@ -174,7 +174,7 @@ export function wireContext(context: Context | undefined): Uint8Array {
 export function wireCausality(options: Causality): PutRequest['causality'] {
   const { context, blind } = options;
   if (context !== undefined && blind !== undefined) {
-    throw new ArgumentRefused('causality', 'set a context or a blind mode, not both');
+    throw new InvalidArgument('causality', 'set a context or a blind mode, not both');
   }
   if (context !== undefined) return { $case: 'context', value: context.bytes };
   if (blind !== undefined)
@@ -185,7 +185,7 @@ export function wireCausality(options: Causality): PutRequest['causality'] {
 export function wireExpiry(options: Expiry): PutRequest['expiry'] {
   const { ttlMs, expireTime, keepExpiry = false } = options;
   if (countDefined(ttlMs, expireTime) + Number(keepExpiry) > 1) {
-    throw new ArgumentRefused('expiry', 'set at most one of ttlMs, expireTime and keepExpiry');
+    throw new InvalidArgument('expiry', 'set at most one of ttlMs, expireTime and keepExpiry');
   }
   if (ttlMs !== undefined) return { $case: 'ttl', value: wireDuration('ttl', ttlMs) };
   if (expireTime !== undefined)
@@ -196,7 +196,7 @@ export function wireExpiry(options: Expiry): PutRequest['expiry'] {
 export function wireTouchExpiry(options: TouchOptions): TouchRequest['expiry'] {
   const { ttlMs, expireTime, never = false } = options;
   if (countDefined(ttlMs, expireTime) + Number(never) !== 1) {
-    throw new ArgumentRefused('expiry', 'set exactly one of ttlMs, expireTime and never');
+    throw new InvalidArgument('expiry', 'set exactly one of ttlMs, expireTime and never');
   }
   if (ttlMs !== undefined) return { $case: 'ttl', value: wireDuration('ttl', ttlMs) };
   if (expireTime !== undefined)
@@ -212,14 +212,14 @@ function wireStrength(options: {
 }): WireReadOptions['strength'] {
   const { consistency, replicas } = options;
   if (consistency !== undefined && replicas !== undefined) {
-    throw new ArgumentRefused('options.strength', 'set consistency or replicas, not both');
+    throw new InvalidArgument('options.strength', 'set consistency or replicas, not both');
   }
   if (consistency !== undefined)
     return { $case: 'consistency', value: wireLevel('options.consistency', consistency) };
   if (replicas === undefined) return undefined;
   // The encoder would silently convert an invalid number.
   if (!Number.isInteger(replicas) || replicas < 0 || replicas > 0xff_ff_ff_ff) {
-    throw new ArgumentRefused('options.replicas', `invalid number of replicas: ${replicas}`);
+    throw new InvalidArgument('options.replicas', `invalid number of replicas: ${replicas}`);
   }
   return { $case: 'replicas', value: replicas };
 }
@@ -227,14 +227,14 @@ function wireStrength(options: {
 /** Converts milliseconds, which may be fractional, to a Duration. */
 export function wireDuration(field: string, milliseconds: number): Duration {
   if (!Number.isFinite(milliseconds))
-    throw new ArgumentRefused(field, `invalid duration: ${milliseconds} ms`);
+    throw new InvalidArgument(field, `invalid duration: ${milliseconds} ms`);
   const seconds = Math.trunc(milliseconds / 1000);
   return { seconds, nanos: Math.trunc((milliseconds - seconds * 1000) * 1e6) };
 }
 
 function wireTimestamp(field: string, time: Date): Timestamp {
   const milliseconds = time.getTime();
-  if (Number.isNaN(milliseconds)) throw new ArgumentRefused(field, 'the date is invalid');
+  if (Number.isNaN(milliseconds)) throw new InvalidArgument(field, 'the date is invalid');
   const seconds = Math.floor(milliseconds / 1000);
   return { seconds, nanos: (milliseconds - seconds * 1000) * 1e6 };
 }
@@ -246,7 +246,7 @@ function enumValue<Table extends Readonly<Record<string, number>>, Name extends 
   name: Name,
 ): Table[Name] {
   const value = Object.hasOwn(table, name) ? table[name] : undefined;
-  if (value === undefined) throw new ArgumentRefused(field, `unknown value ${name}`);
+  if (value === undefined) throw new InvalidArgument(field, `unknown value ${name}`);
   return value;
 }
 

@@ -3,6 +3,15 @@
  * message.
  */
 
+import type { Attempts } from './attempts.ts';
+import type { Endpoint, Endpoints } from './endpoints.ts';
+import { InvalidArgument } from './error.ts';
+import { alreadyClosed, errorOf, failureOfCall, noConnection, prepared } from './failure.ts';
+import type { Operation, OperationResult } from './gen/kindred/v1/kv.ts';
+import type { CallOptions, DeleteOptions, GetOptions, Key, PutOptions, TouchOptions } from './options.ts';
+import { PipelineStream } from './pipeline-stream.ts';
+import { type DispatchedOperation, PipelinedOperation } from './pipelined-operation.ts';
+import { newRequestId, type Requests } from './requests.ts';
 import {
   type GetResult,
   getResultOf,
@@ -10,17 +19,8 @@ import {
   touchResultOf,
   type WriteResult,
   writeResultOf,
-} from './answer.ts';
-import type { Attempts } from './attempts.ts';
-import type { Endpoint, Endpoints } from './endpoints.ts';
-import { ArgumentRefused } from './error.ts';
-import { alreadyClosed, errorOf, failureOfCall, noConnection, prepared } from './failure.ts';
-import type { Operation, OperationResult } from './gen/kindred/v1/kv.ts';
-import type { CallOptions, DeleteOptions, GetOptions, Key, PutOptions, TouchOptions } from './options.ts';
-import { Patience } from './patience.ts';
-import { Lane } from './pipeline-lane.ts';
-import { type DispatchedOperation, PipelinedOperation } from './pipelined-operation.ts';
-import { newRequestId, type Requests } from './requests.ts';
+} from './results.ts';
+import { RetryBudget } from './retry-budget.ts';
 import type { Routing } from './routing.ts';
 import { Value, type ValueLike } from './value.ts';
 import { type Deferred, deferred, resolvedOrAborted } from './waiting.ts';
@@ -55,9 +55,9 @@ export class Pipeline {
   readonly #requests: Requests;
   readonly #routing: Routing | undefined;
   readonly #inFlightMax: number;
-  readonly #lanes = new Map<Endpoint, Lane>();
+  readonly #streams = new Map<Endpoint, PipelineStream>();
   /** Operations that are sent, queued on a stream, or waiting to retry. */
-  readonly #underWay = new Set<DispatchedOperation>();
+  readonly #inFlight = new Set<DispatchedOperation>();
   /** Operations over the in-flight limit, in call order. */
   readonly #waiting = new Set<DispatchedOperation>();
   /** The endpoint for this event-loop iteration, so that its operations form one message. */
@@ -84,7 +84,7 @@ export class Pipeline {
 
   /** Resolves when the pipeline has room for another operation. */
   get ready(): Promise<void> {
-    if (this.#underWay.size < this.#inFlightMax) return Promise.resolve();
+    if (this.#inFlight.size < this.#inFlightMax) return Promise.resolve();
     this.#slot ??= deferred();
     return this.#slot.promise;
   }
@@ -92,8 +92,8 @@ export class Pipeline {
   /** Reads a key, like `Client.get`. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
     const value = prepared(false, () => this.#requests.get(bucket, key, options));
-    return this.#submit<GetResult>({ $case: 'get', value }, bucket, key, options, undefined, 0, (answer) =>
-      answer?.$case === 'get' ? this.#seen(bucket, getResultOf(answer.value)) : undefined,
+    return this.#submit<GetResult>({ $case: 'get', value }, bucket, key, options, undefined, 0, (result) =>
+      result?.$case === 'get' ? this.#seen(bucket, getResultOf(result.value)) : undefined,
     );
   }
 
@@ -109,7 +109,7 @@ export class Pipeline {
       options,
       requestId,
       size,
-      (answer) => (answer?.$case === 'put' ? this.#seen(bucket, writeResultOf(answer.value)) : undefined),
+      (result) => (result?.$case === 'put' ? this.#seen(bucket, writeResultOf(result.value)) : undefined),
     );
   }
 
@@ -124,7 +124,7 @@ export class Pipeline {
       options,
       requestId,
       0,
-      (answer) => (answer?.$case === 'delete' ? this.#seen(bucket, writeResultOf(answer.value)) : undefined),
+      (result) => (result?.$case === 'delete' ? this.#seen(bucket, writeResultOf(result.value)) : undefined),
     );
   }
 
@@ -139,7 +139,7 @@ export class Pipeline {
       options,
       requestId,
       0,
-      (answer) => (answer?.$case === 'touch' ? touchResultOf(answer.value) : undefined),
+      (result) => (result?.$case === 'touch' ? touchResultOf(result.value) : undefined),
     );
   }
 
@@ -147,15 +147,15 @@ export class Pipeline {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#endpoints.closing.removeEventListener('abort', this.#onClientClosed);
-    if (this.#underWay.size > 0) {
+    if (this.#inFlight.size > 0) {
       this.#idle ??= deferred();
       await this.#idle.promise;
     }
-    const lanes = [...this.#lanes.values()];
-    const ended = Promise.all(lanes.map((lane) => lane.end()));
+    const streams = [...this.#streams.values()];
+    const ended = Promise.all(streams.map((stream) => stream.end()));
     const { signal } = this.#cancelling;
     // An unresponsive node may never end its stream.
-    if (!lanes.some(({ isUnanswered }) => isUnanswered)) await resolvedOrAborted(ended, signal, END_MS_MAX);
+    if (!streams.some(({ hasPending }) => hasPending)) await resolvedOrAborted(ended, signal, END_MS_MAX);
     this.#cancelling.abort();
     await ended;
   }
@@ -165,37 +165,37 @@ export class Pipeline {
   }
 
   /** Reports the result's cluster map version to direct routing. */
-  #seen<Answer extends GetResult | WriteResult>(bucket: string, answer: Answer): Answer {
-    this.#routing?.seen(bucket, answer.report.topologyEpoch);
-    return answer;
+  #seen<Result extends GetResult | WriteResult>(bucket: string, result: Result): Result {
+    this.#routing?.seen(bucket, result.report.topologyEpoch);
+    return result;
   }
 
-  #submit<Answer>(
+  #submit<Result>(
     op: NonNullable<Operation['op']>,
     bucket: string,
     key: Key,
     options: CallOptions,
     requestId: Uint8Array | undefined,
     valueSize: number,
-    read: (answer: OperationResult['result']) => Answer | undefined,
-  ): Promise<Answer> {
+    read: (result: OperationResult['result']) => Result | undefined,
+  ): Promise<Result> {
     const isWrite = requestId !== undefined;
     if (this.#isClosed || this.#endpoints.isClosed) {
       const closed = alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline');
       throw errorOf(closed, { isWrite, requestId, attempts: 0, isUncertain: false });
     }
-    const patience = prepared(isWrite, () => new Patience(options, this.#attempts.defaults));
+    const budget = prepared(isWrite, () => new RetryBudget(options, this.#attempts.defaults));
     const preferred = (): Endpoint | undefined => this.#routing?.preferred(bucket, key);
-    const operation = new PipelinedOperation<Answer>({ op, requestId, patience, preferred, read, valueSize });
+    const operation = new PipelinedOperation<Result>({ op, requestId, budget, preferred, read, valueSize });
     operation.onRetry = () => this.#dispatch(operation);
     operation.onEnd = () => this.#ended(operation);
-    if (this.#underWay.size < this.#inFlightMax) this.#begin(operation);
+    if (this.#inFlight.size < this.#inFlightMax) this.#begin(operation);
     else this.#waiting.add(operation);
-    return operation.answer;
+    return operation.result;
   }
 
   #begin(operation: DispatchedOperation): void {
-    this.#underWay.add(operation);
+    this.#inFlight.add(operation);
     this.#dispatch(operation);
   }
 
@@ -231,7 +231,7 @@ export class Pipeline {
     if (operation.isDone) return;
     operation.attempts += 1;
     try {
-      this.#laneTo(endpoint).add(operation);
+      this.#streamTo(endpoint).add(operation);
     } catch (error) {
       // Fail asynchronously. Completing an operation starts the next one, which would also fail here and recurse.
       queueMicrotask(() => operation.failed(failureOfCall(error, undefined, endpoint.address), endpoint));
@@ -251,26 +251,26 @@ export class Pipeline {
   }
 
   /** Returns the endpoint's stream, opening it if necessary. Throws AttemptFailed if the token function throws. */
-  #laneTo(endpoint: Endpoint): Lane {
-    const open = this.#lanes.get(endpoint);
+  #streamTo(endpoint: Endpoint): PipelineStream {
+    const open = this.#streams.get(endpoint);
     if (open !== undefined) return open;
     const call = this.#attempts.call(this.#cancelling.signal);
     const token = call.metadata.get('authorization');
     const leave = (): void => {
-      if (this.#lanes.get(endpoint) === lane) this.#lanes.delete(endpoint);
+      if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint);
     };
-    const lane: Lane = new Lane(endpoint, call, {
+    const stream: PipelineStream = new PipelineStream(endpoint, call, {
       onEnd: leave,
-      onUnknownCaller: () => {
+      onTokenRejected: () => {
         if (!this.#hasOtherToken(token)) return false;
         // Later operations use a new stream. This one ends after its pending responses arrive.
         leave();
-        void lane.end();
+        void stream.end();
         return true;
       },
     });
-    this.#lanes.set(endpoint, lane);
-    return lane;
+    this.#streams.set(endpoint, stream);
+    return stream;
   }
 
   #hasOtherToken(token: string | undefined): boolean {
@@ -284,17 +284,17 @@ export class Pipeline {
 
   #ended(operation: DispatchedOperation): void {
     this.#waiting.delete(operation);
-    this.#underWay.delete(operation);
+    this.#inFlight.delete(operation);
     for (const next of this.#waiting) {
-      if (this.#underWay.size >= this.#inFlightMax) break;
+      if (this.#inFlight.size >= this.#inFlightMax) break;
       this.#waiting.delete(next);
       this.#begin(next);
     }
-    if (this.#underWay.size < this.#inFlightMax) {
+    if (this.#inFlight.size < this.#inFlightMax) {
       this.#slot?.resolve();
       this.#slot = undefined;
     }
-    if (this.#underWay.size === 0) this.#idle?.resolve();
+    if (this.#inFlight.size === 0) this.#idle?.resolve();
   }
 }
 
@@ -305,7 +305,7 @@ function sizeOf(value: Value): number {
   let bytes = value.data.length + value.contentType.length;
   for (const [name, text] of Object.entries(value.metadata)) bytes += name.length + text.length;
   if (bytes > VALUE_BYTES_MAX) {
-    throw new ArgumentRefused(
+    throw new InvalidArgument(
       'value.data',
       `${bytes} bytes exceeds the pipeline's limit of ${VALUE_BYTES_MAX}`,
       'TOO_LARGE',

@@ -1,4 +1,3 @@
-import { MalformedAnswer } from './answer.ts';
 import { backoffMs } from './backoff.ts';
 import type { Endpoint } from './endpoints.ts';
 import {
@@ -11,13 +10,14 @@ import {
   retryAfterMs,
 } from './failure.ts';
 import type { Operation, OperationResult } from './gen/kindred/v1/kv.ts';
-import type { Patience } from './patience.ts';
-import type { LaneOperation } from './pipeline-lane.ts';
+import type { StreamOperation } from './pipeline-stream.ts';
 import { itemAsSent } from './requests.ts';
+import { MalformedResponse } from './results.ts';
+import type { RetryBudget } from './retry-budget.ts';
 import { deferred } from './waiting.ts';
 
 /** The part of an operation that the pipeline uses. */
-export interface DispatchedOperation extends LaneOperation {
+export interface DispatchedOperation extends StreamOperation {
   /** The number of attempts, including those that failed before sending. */
   attempts: number;
   /** The endpoint of the last failed attempt. */
@@ -29,15 +29,15 @@ export interface DispatchedOperation extends LaneOperation {
   failed(failure: Failure, endpoint: Endpoint | undefined): void;
 }
 
-export interface OperationFields<Answer> {
+export interface OperationFields<Result> {
   readonly op: NonNullable<Operation['op']>;
   /** Undefined for reads. */
   readonly requestId: Uint8Array | undefined;
-  readonly patience: Patience;
+  readonly budget: RetryBudget;
   /** Returns the endpoint to try first, if it is reachable. */
   readonly preferred: () => Endpoint | undefined;
   /** Converts the response. Returns undefined if the response is for a different kind of operation. */
-  readonly read: (answer: OperationResult['result']) => Answer | undefined;
+  readonly read: (result: OperationResult['result']) => Result | undefined;
   /** The size of the value in bytes. */
   readonly valueSize: number;
 }
@@ -46,7 +46,7 @@ export interface OperationFields<Answer> {
 const OVERHEAD_BYTES = 512;
 
 /** One operation in a pipeline, including its retries. */
-export class PipelinedOperation<Answer> implements DispatchedOperation {
+export class PipelinedOperation<Result> implements DispatchedOperation {
   op: NonNullable<Operation['op']>;
   readonly size: number;
   readonly preferred: () => Endpoint | undefined;
@@ -58,57 +58,57 @@ export class PipelinedOperation<Answer> implements DispatchedOperation {
   /** Called when the operation has succeeded or failed. */
   onEnd: () => void = () => undefined;
   readonly #requestId: Uint8Array | undefined;
-  readonly #patience: Patience;
-  readonly #read: (answer: OperationResult['result']) => Answer | undefined;
-  readonly #result = deferred<Answer>();
+  readonly #budget: RetryBudget;
+  readonly #read: (result: OperationResult['result']) => Result | undefined;
+  readonly #result = deferred<Result>();
   #isUncertain = false;
   /** True if the current attempt may have reached a node. */
   #isSent = false;
   #retryTimer: NodeJS.Timeout | undefined;
 
-  constructor(fields: OperationFields<Answer>) {
+  constructor(fields: OperationFields<Result>) {
     this.op = fields.op;
     this.#requestId = fields.requestId;
-    this.#patience = fields.patience;
+    this.#budget = fields.budget;
     this.preferred = fields.preferred;
     this.#read = fields.read;
     const { key } = fields.op.value;
     this.size = OVERHEAD_BYTES + (key?.key.length ?? 0) + (key?.groupKey?.length ?? 0) + fields.valueSize;
     const giveUp = (): void =>
-      this.#fail(this.#patience.failure({ isSent: this.#isSent, endpoint: undefined }));
+      this.#fail(this.#budget.failure({ isSent: this.#isSent, endpoint: undefined }));
     if (this.signal.aborted) queueMicrotask(giveUp);
     else this.signal.addEventListener('abort', giveUp, { once: true });
   }
 
-  get answer(): Promise<Answer> {
+  get result(): Promise<Result> {
     return this.#result.promise;
   }
 
   get signal(): AbortSignal {
-    return this.#patience.signal;
+    return this.#budget.signal;
   }
 
   get remainingMs(): number {
-    return this.#patience.remainingMs;
+    return this.#budget.remainingMs;
   }
 
   sent(): void {
     this.#isSent = true;
   }
 
-  answered(result: OperationResult, endpoint: Endpoint): void {
+  received(result: OperationResult, endpoint: Endpoint): void {
     if (this.isDone) return;
     if (result.status !== undefined) {
       this.failed(failureOfItem(result.status, endpoint.address), endpoint);
       return;
     }
     try {
-      const answer = this.#read(result.result);
-      if (answer === undefined)
-        throw new MalformedAnswer(
+      const value = this.#read(result.result);
+      if (value === undefined)
+        throw new MalformedResponse(
           `unexpected ${result.result?.$case} result for a ${this.op.$case} operation`,
         );
-      this.#result.resolve(answer);
+      this.#result.resolve(value);
       this.#end();
     } catch (error) {
       this.#fail(failureOfCall(error, undefined, endpoint.address));
@@ -118,7 +118,7 @@ export class PipelinedOperation<Answer> implements DispatchedOperation {
   failed(failure: Failure, endpoint: Endpoint | undefined): void {
     if (this.isDone) return;
     const waitMs = backoffMs(this.attempts, Math.random(), retryAfterMs(failure));
-    if (this.attempts >= this.#patience.attempts || !isRetryable(failure) || waitMs >= this.remainingMs) {
+    if (this.attempts >= this.#budget.attempts || !isRetryable(failure) || waitMs >= this.remainingMs) {
       this.#fail(failure);
       return;
     }
@@ -145,7 +145,7 @@ export class PipelinedOperation<Answer> implements DispatchedOperation {
   #end(): void {
     this.isDone = true;
     clearTimeout(this.#retryTimer);
-    this.#patience[Symbol.dispose]();
+    this.#budget[Symbol.dispose]();
     this.onEnd();
   }
 }

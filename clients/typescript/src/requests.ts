@@ -36,7 +36,7 @@ import {
 import { Value, type ValueLike } from './value.ts';
 
 /**
- * Builds requests from the caller's arguments and the client's defaults. Every method throws ArgumentRefused for invalid arguments.
+ * Builds requests from the caller's arguments and the client's defaults. Every method throws InvalidArgument for invalid arguments.
  */
 export class Requests {
   readonly #read: ReadOptions;

@@ -43,7 +43,7 @@ export class PlacementTable {
     const isComplete =
       partitionBits <= 16 &&
       homes.length === replication * 2 ** partitionBits &&
-      homes.every((home) => home < nodes.length);
+      homes.every((index) => index < nodes.length);
     if (hash !== HASH || !isComplete) return undefined;
     return new PlacementTable(response, await loadHash64());
   }
@@ -55,19 +55,19 @@ export class PlacementTable {
 
   place(bucket: string, key: Key): KeyPlacement {
     const token = this.#token(bucket, key);
-    return { token: tokenText(token), homes: this.#homes(token).map((index) => this.#node(index).id) };
+    return { token: tokenText(token), homes: this.#replicas(token).map((index) => this.#node(index).id) };
   }
 
   /** Returns the addresses of a key's replicas, in order of preference. */
   addresses(bucket: string, key: Key): readonly string[] {
-    return this.#homes(this.#token(bucket, key)).map((index) => this.#node(index).address);
+    return this.#replicas(this.#token(bucket, key)).map((index) => this.#node(index).address);
   }
 
   #token(bucket: string, key: Key): bigint {
     return tokenOf(this.#hash64, bucket, key);
   }
 
-  #homes(token: bigint): readonly number[] {
+  #replicas(token: bigint): readonly number[] {
     const { partitionBits, replication, homes } = this.#response;
     const first = partitionOf(token, partitionBits) * replication;
     return homes.slice(first, first + replication);

@@ -1,4 +1,4 @@
-import { ArgumentRefused } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import { prepared } from './failure.ts';
 import {
   FoundKey,
@@ -147,7 +147,7 @@ function requestOf(
   const { limit, reverse = false, resumeToken } = options;
   return prepared(false, () => {
     if (limit !== undefined && !(Number.isSafeInteger(limit) && limit > 0))
-      throw new ArgumentRefused('limit', 'must be a positive integer');
+      throw new InvalidArgument('limit', 'must be a positive integer');
     return {
       range: wireRange(bucket, options),
       content,

@@ -3,7 +3,6 @@
  * on any node.
  */
 
-import type { GetResult, TouchResult, WriteResult } from './answer.ts';
 import type { AttemptDefaults } from './attempts.ts';
 import type { Client } from './client.ts';
 import type { Context } from './context.ts';
@@ -19,7 +18,8 @@ import {
   type TouchOptions,
   type WriteOptions,
 } from './options.ts';
-import { Patience } from './patience.ts';
+import type { GetResult, TouchResult, WriteResult } from './results.ts';
+import { RetryBudget } from './retry-budget.ts';
 import type { UpdateFunction, UpdateOptions, UpdateResult } from './update.ts';
 import type { ValueLike } from './value.ts';
 import { resolvedOrAborted } from './waiting.ts';
@@ -71,28 +71,28 @@ export class Session {
 
   /** Reads a key. The result is at least as recent as the state that the session has seen. */
   get(bucket: string, key: Key, options: SessionGetOptions = {}): Promise<GetResult> {
-    return this.#inTurn(bucket, key, false, options, (call, minContext) =>
+    return this.#serialized(bucket, key, false, options, (call, minContext) =>
       this.#client.get(bucket, key, { ...call, minContext }),
     );
   }
 
   /** Stores a value that supersedes the versions that the session has seen. */
   put(bucket: string, key: Key, value: ValueLike, options: SessionPutOptions = {}): Promise<WriteResult> {
-    return this.#inTurn(bucket, key, true, options, (call, context) =>
+    return this.#serialized(bucket, key, true, options, (call, context) =>
       this.#client.put(bucket, key, value, { ...call, context }),
     );
   }
 
   /** Deletes the versions that the session has seen. */
   delete(bucket: string, key: Key, options: SessionDeleteOptions = {}): Promise<WriteResult> {
-    return this.#inTurn(bucket, key, true, options, (call, context) =>
+    return this.#serialized(bucket, key, true, options, (call, context) =>
       this.#client.delete(bucket, key, { ...call, context }),
     );
   }
 
   /** Changes the expiration time of the versions that the session has seen. */
   touch(bucket: string, key: Key, options: SessionTouchOptions): Promise<TouchResult> {
-    return this.#inTurn(bucket, key, true, options, (call, context) =>
+    return this.#serialized(bucket, key, true, options, (call, context) =>
       this.#client.touch(bucket, key, { ...call, context }),
     );
   }
@@ -104,27 +104,27 @@ export class Session {
     change: UpdateFunction,
     options: UpdateOptions = {},
   ): Promise<UpdateResult> {
-    return this.#inTurn(bucket, key, true, options, (call, minContext) =>
+    return this.#serialized(bucket, key, true, options, (call, minContext) =>
       this.#client.update(bucket, key, change, { ...call, read: { ...call.read, minContext } }),
     );
   }
 
   /** Waits for earlier operations on the key, runs `operation` with the saved context, and saves the new context. */
-  async #inTurn<Options extends SessionCallOptions, Answer extends { readonly context: Context }>(
+  async #serialized<Options extends SessionCallOptions, Result extends { readonly context: Context }>(
     bucket: string,
     key: Key,
     isWrite: boolean,
     options: Options,
-    operation: (options: Options, context: Context | undefined) => Promise<Answer>,
-  ): Promise<Answer> {
+    operation: (options: Options, context: Context | undefined) => Promise<Result>,
+  ): Promise<Result> {
     const name = prepared(isWrite, () => recordKeyOf(bucket, keyBytes(key)).toString('latin1'));
     const before = this.#tails.get(name);
-    const turn = (async (): Promise<Answer> => {
+    const running = (async (): Promise<Result> => {
       const timeoutMs = before === undefined ? options.timeoutMs : await this.#wait(before, isWrite, options);
       try {
-        const answer = await operation({ ...options, timeoutMs }, this.#contexts.get(name));
-        this.#remember(name, answer.context);
-        return answer;
+        const result = await operation({ ...options, timeoutMs }, this.#contexts.get(name));
+        this.#remember(name, result.context);
+        return result;
       } catch (error) {
         // The error's context covers the versions that were read, which may include this session's write.
         if (error instanceof ConflictError) this.#remember(name, error.context);
@@ -132,22 +132,22 @@ export class Session {
       }
     })();
     // Also wait for `before`, because an operation that times out in the queue ends before its predecessors.
-    const tail = Promise.allSettled([before, turn]).then(() => {
+    const tail = Promise.allSettled([before, running]).then(() => {
       if (this.#tails.get(name) === tail) this.#tails.delete(name);
     });
     this.#tails.set(name, tail);
-    return turn;
+    return running;
   }
 
   /** Waits for earlier operations and returns the remaining milliseconds. Throws KindredError on timeout or cancellation. */
   async #wait(before: Promise<void>, isWrite: boolean, options: SessionCallOptions): Promise<number> {
-    using patience = prepared(isWrite, () => new Patience(options, this.#defaults));
-    await resolvedOrAborted(before, patience.signal);
-    if (patience.signal.aborted) {
+    using budget = prepared(isWrite, () => new RetryBudget(options, this.#defaults));
+    await resolvedOrAborted(before, budget.signal);
+    if (budget.signal.aborted) {
       const { requestId } = options;
-      throw errorOf(patience.failure(notSent), { isWrite, requestId, attempts: 0, isUncertain: false });
+      throw errorOf(budget.failure(notSent), { isWrite, requestId, attempts: 0, isUncertain: false });
     }
-    return Math.max(1, Math.ceil(patience.remainingMs));
+    return Math.max(1, Math.ceil(budget.remainingMs));
   }
 
   #remember(name: string, context: Context): void {

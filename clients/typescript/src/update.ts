@@ -6,7 +6,6 @@
  * leaves a single version.
  */
 
-import type { GetResult, WriteResult } from './answer.ts';
 import { raceBackoffMs } from './backoff.ts';
 import type { Context } from './context.ts';
 import { ConflictError, type ErrorReason, KindredError } from './error.ts';
@@ -20,6 +19,7 @@ import type {
   WriteOptions,
 } from './options.ts';
 import type { Resolver } from './resolver.ts';
+import type { GetResult, WriteResult } from './results.ts';
 import { Value, type ValueLike } from './value.ts';
 import type { Dot, Version } from './version.ts';
 import { pause } from './waiting.ts';
@@ -123,12 +123,12 @@ class Update {
         if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw this.#lost(found, error);
         continue;
       }
-      return await this.#settle(value, written);
+      return await this.#resolveSiblings(value, written);
     }
   }
 
   /** Resolves the siblings of our write, unless another writer has seen our version and so takes over. */
-  async #settle(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
+  async #resolveSiblings(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
     let ours = written.dot;
@@ -171,11 +171,11 @@ class Update {
    * Runs a step after the change was written, so that any error reports the outcome APPLIED. Returns undefined on timeout, which
    * isn't a failure, because the next update resolves the remaining siblings.
    */
-  async #afterWrite<Answer>(
+  async #afterWrite<Result>(
     versions: readonly Version[],
     context: Context,
-    step: () => Promise<Answer>,
-  ): Promise<Answer | undefined> {
+    step: () => Promise<Result>,
+  ): Promise<Result | undefined> {
     try {
       return await step();
     } catch (error) {

@@ -1,4 +1,4 @@
-import { ArgumentRefused } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import { prepared } from './failure.ts';
 import {
   FoundKey,
@@ -113,6 +113,6 @@ export class Watch implements AsyncIterable<WatchEvent> {
 function targetOf(bucket: string, { key, ...range }: WatchOptions): WatchRequest['target'] {
   if (key === undefined) return { $case: 'range', value: wireRange(bucket, range) };
   if (range.prefix !== undefined || range.start !== undefined || range.end !== undefined)
-    throw new ArgumentRefused('target', 'set a key or a range, not both');
+    throw new InvalidArgument('target', 'set a key or a range, not both');
   return { $case: 'key', value: wireKey(bucket, key) };
 }

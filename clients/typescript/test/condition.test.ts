@@ -4,7 +4,7 @@ import { PutResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Condition } from '../src/index.ts';
 import { type FakeNode, reject, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, nobody, node } from './support/fixtures.ts';
+import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
 
 const contention = {
   reason: ErrorReason.ERROR_REASON_CONTENTION,
@@ -45,7 +45,7 @@ test('a response that omits the result of the condition is an error', async () =
 });
 
 test('rejects an invalid condition before sending it', async () => {
-  const client = clientOf([nobody]);
+  const client = clientOf([unreachable]);
   for (const [condition, field] of [
     [{ revision: -1 }, 'condition.revision'],
     ['missing', 'condition'],

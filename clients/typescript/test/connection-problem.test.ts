@@ -19,7 +19,7 @@ test.each([
   ],
   ['Error: unsuitable certificate purpose', /was made for another use/],
 ])('explains a TLS misconfiguration: %s', (words, text) => {
-  expect(problem('a:1', words)).toMatchObject({ text: expect.stringMatching(text), isMistake: true });
+  expect(problem('a:1', words)).toMatchObject({ text: expect.stringMatching(text), isMisconfigured: true });
 });
 
 test('explains other known causes', () => {

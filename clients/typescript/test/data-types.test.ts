@@ -102,15 +102,15 @@ async function countingNode(totals: string[], script: Record<number, ErrorReason
   return await node({
     update: async ({ changes: [{ change } = {}] }, context) => {
       const total = change?.$case === 'runningTotal' ? change.value : undefined;
-      const told = script[totals.push(total?.total ?? '') - 1];
-      if (typeof told === 'number') {
-        const isExpired = told === ErrorReason.ERROR_REASON_WRITER_EXPIRED;
+      const scripted = script[totals.push(total?.total ?? '') - 1];
+      if (typeof scripted === 'number') {
+        const isExpired = scripted === ErrorReason.ERROR_REASON_WRITER_EXPIRED;
         const { WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN } = WriteOutcome;
         const writeOutcome = isExpired ? WRITE_OUTCOME_NOT_APPLIED : WRITE_OUTCOME_UNKNOWN;
-        reject(context, Status.ABORTED, 'no', { reason: told, writeOutcome });
+        reject(context, Status.ABORTED, 'no', { reason: scripted, writeOutcome });
       }
       const isFirst = total?.writerId.length === 0;
-      const value = told === 'no value' ? undefined : { count: total?.total ?? '0' };
+      const value = scripted === 'no value' ? undefined : { count: total?.total ?? '0' };
       return UpdateResponse.fromPartial({ value, report, ...(isFirst && { writerId: Buffer.from('w') }) });
     },
     get: (_, context) => reject(context, Status.PERMISSION_DENIED, 'may only write', {}),

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { Operation, PipelineRequest, PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { type FakeNode, found, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, nobody, node } from './support/fixtures.ts';
+import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
 
 function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {
   if (op?.$case === 'put') return { id, status: undefined, result: { $case: 'put', value: stored() } };
@@ -55,16 +55,16 @@ describe('a pipeline', () => {
   });
 
   test('respects the in-flight limit', async () => {
-    let underWay = 0;
+    let inFlight = 0;
     let most = 0;
     const slow = await node({
       pipeline: async function* (requests) {
         for await (const { operations } of requests) {
-          underWay += operations.length;
-          most = Math.max(most, underWay);
+          inFlight += operations.length;
+          most = Math.max(most, inFlight);
           for (const operation of operations) {
             await new Promise((resolve) => setImmediate(resolve));
-            underWay -= 1;
+            inFlight -= 1;
             yield { results: [resultOf(operation)] };
           }
         }
@@ -207,14 +207,14 @@ describe('a pipeline', () => {
   });
 
   test('rejects a value that would end the stream', async () => {
-    await using pipeline = clientOf([nobody]).pipeline();
+    await using pipeline = clientOf([unreachable]).pipeline();
     const error = await failureOf(pipeline.put('b', 'k', Buffer.alloc(5_000_000)));
     expect(error).toMatchObject({ reason: 'TOO_LARGE', outcome: 'NOT_APPLIED', attempts: 0 });
     expect(error.detail?.field).toBe('value.data');
   });
 
   test('fails when no node is reachable', async () => {
-    await using pipeline = clientOf([nobody]).pipeline();
+    await using pipeline = clientOf([unreachable]).pipeline();
     const error = await failureOf(pipeline.put('b', 'k', 'v'));
     expect(error).toMatchObject({ code: 'UNAVAILABLE', outcome: 'NOT_APPLIED', attempts: 4 });
   });
@@ -254,11 +254,11 @@ describe('a pipeline', () => {
     const client = clientOf([responses]);
     const pipeline = client.pipeline();
     await pipeline.get('b', 'connects');
-    const underWay = pipeline.get('b', 'k');
+    const inFlight = pipeline.get('b', 'k');
     client.close();
     const error = await failureOf(pipeline.put('b', 'k', 'v'));
     expect(error).toMatchObject({ message: 'the client is closed', outcome: 'NOT_APPLIED', attempts: 0 });
-    expect(await underWay).toMatchObject({ state: 'found' });
+    expect(await inFlight).toMatchObject({ state: 'found' });
     await expect.poll(() => isEnded).toBe(true);
   });
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { Client, type ClientOptions, Context } from '../src/index.ts';
 import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, nobody, node, resettingNode } from './support/fixtures.ts';
+import { clientOf, failureOf, node, resettingNode, unreachable } from './support/fixtures.ts';
 
 const notEnough = {
   reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
@@ -177,7 +177,7 @@ describe('the write outcome', () => {
   });
 
   test('is not applied if no connection could be made', async () => {
-    const error = await failureOf(clientOf([nobody]).put('b', 'k', 'v'));
+    const error = await failureOf(clientOf([unreachable]).put('b', 'k', 'v'));
     expect(error).toMatchObject({
       code: 'UNAVAILABLE',
       outcome: 'NOT_APPLIED',
@@ -187,12 +187,12 @@ describe('the write outcome', () => {
   });
 
   test('is none for reads', async () => {
-    const error = await failureOf(clientOf([nobody]).get('b', 'k'));
+    const error = await failureOf(clientOf([unreachable]).get('b', 'k'));
     expect(error).toMatchObject({ code: 'UNAVAILABLE', outcome: 'NONE', requestId: undefined });
   });
 
   test('is not applied if the client rejects the arguments', async () => {
-    const client = clientOf([nobody]);
+    const client = clientOf([unreachable]);
     const context = Context.parse('AAAA');
     const both = await failureOf(client.put('b', 'k', 'v', { context, blind: 'REJECT' }));
     expect(both).toMatchObject({ code: 'INVALID_ARGUMENT', outcome: 'NOT_APPLIED', attempts: 0 });
@@ -225,7 +225,7 @@ describe('endpoints', () => {
 
   test('are skipped while they are broken', async () => {
     const healthy = await node({ get: () => found('x') });
-    const client = clientOf([nobody, healthy, '127.0.0.1:2']);
+    const client = clientOf([unreachable, healthy, '127.0.0.1:2']);
     for (let i = 0; i < 20; i++) {
       expect(await client.get('b', 'k', { attempts: 1 })).toMatchObject({ state: 'found' });
     }
@@ -309,12 +309,14 @@ describe('timeouts and cancellation', () => {
   });
 
   test('a write that is canceled before it is sent is not applied', async () => {
-    const error = await failureOf(clientOf([nobody]).put('b', 'k', 'v', { signal: AbortSignal.abort() }));
+    const error = await failureOf(
+      clientOf([unreachable]).put('b', 'k', 'v', { signal: AbortSignal.abort() }),
+    );
     expect(error).toMatchObject({ name: 'AbortError', outcome: 'NOT_APPLIED' });
   });
 
   test('a closed client rejects operations', async () => {
-    const client = clientOf([nobody]);
+    const client = clientOf([unreachable]);
     client.close();
     const error = await failureOf(client.put('b', 'k', 'v'));
     expect(error).toMatchObject({ code: 'FAILED_PRECONDITION', outcome: 'NOT_APPLIED', attempts: 0 });

@@ -9,8 +9,8 @@ import { MemoryKey } from './support/memory-key.ts';
 class RecordingClient implements Pick<SessionClient, 'get' | 'put' | 'update'> {
   readonly keys = new Map<string, MemoryKey>();
   readonly given: string[] = [];
-  underWay = 0;
-  mostUnderWay = 0;
+  inFlight = 0;
+  mostInFlight = 0;
   readonly timeoutsMs: (number | undefined)[] = [];
   /** Every operation awaits this before it responds. */
   beforeResponse: () => Promise<void> = () => new Promise((resolve) => setImmediate(resolve));
@@ -36,10 +36,10 @@ class RecordingClient implements Pick<SessionClient, 'get' | 'put' | 'update'> {
 
   async #during<Response>(what: string, operation: () => Promise<Response>): Promise<Response> {
     this.given.push(what);
-    this.underWay += 1;
-    this.mostUnderWay = Math.max(this.mostUnderWay, this.underWay);
+    this.inFlight += 1;
+    this.mostInFlight = Math.max(this.mostInFlight, this.inFlight);
     await this.beforeResponse();
-    this.underWay -= 1;
+    this.inFlight -= 1;
     return operation();
   }
 }
@@ -67,10 +67,10 @@ test('serializes operations on one key, and runs other keys concurrently', async
   const client = new RecordingClient();
   const session = sessionOn(client);
   await Promise.all([1, 2, 3].map((value) => session.put('b', 'k', String(value))));
-  expect(client.mostUnderWay).toBe(1);
+  expect(client.mostInFlight).toBe(1);
   expect(client.keys.get('k')?.texts).toEqual(['3']);
   await Promise.all(['a', 'b', 'c'].map((key) => session.put('b', key, 'v')));
-  expect(client.mostUnderWay).toBe(3);
+  expect(client.mostInFlight).toBe(3);
 });
 
 test('a queued operation honors its timeout and signal without breaking the order', async () => {
@@ -90,7 +90,7 @@ test('a queued operation honors its timeout and signal without breaking the orde
   response();
   await Promise.all([first, last]);
   expect(client.given).toEqual(['put -', 'put [1]']);
-  expect(client.mostUnderWay).toBe(1);
+  expect(client.mostInFlight).toBe(1);
   // Its timeout was reduced by the time that it spent in the queue.
   expect(client.timeoutsMs[1]).toBeLessThan(60_000);
 });

@@ -17,7 +17,7 @@ export class Adding {
     const { adder: name, bucket, inProgress } = request;
     const counter = client.counter(bucket, bytes(request['key']), { exact: true });
     const adder: Adder = { acknowledged: 0, unknown: 0, isOver: false, ended: Promise.resolve() };
-    adder.ended = Promise.all(Array.from({ length: inProgress }, () => addInTurn(counter, adder)));
+    adder.ended = Promise.all(Array.from({ length: inProgress }, () => addSequentially(counter, adder)));
     this.#adders.set(name, adder);
     return {};
   }
@@ -32,7 +32,7 @@ export class Adding {
   }
 }
 
-async function addInTurn(counter: Counter, adder: Adder): Promise<void> {
+async function addSequentially(counter: Counter, adder: Adder): Promise<void> {
   while (!adder.isOver) {
     try {
       await counter.add(1);

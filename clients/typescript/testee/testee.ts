@@ -261,9 +261,9 @@ async function settled(result: Promise<Json>): Promise<Json> {
   }
 }
 
-async function collect<Answer>(
-  results: AsyncIterable<BatchResult<Answer>>,
-  json: (answer: Answer) => Json,
+async function collect<Result>(
+  results: AsyncIterable<BatchResult<Result>>,
+  json: (result: Result) => Json,
 ): Promise<Json> {
   const items: Json[] = [];
   for await (const result of results) {

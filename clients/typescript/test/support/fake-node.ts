@@ -30,7 +30,7 @@ import {
 } from '../../src/gen/kindred/v1/watch.ts';
 
 /** The handlers of a fake node. Omitted methods return UNIMPLEMENTED. */
-export interface Behaviour {
+export interface Behavior {
   readonly get?: (request: GetRequest, context: CallContext) => Promise<GetResponse> | GetResponse;
   readonly put?: (request: PutRequest, context: CallContext) => Promise<PutResponse> | PutResponse;
   readonly update?: (
@@ -65,22 +65,22 @@ export class FakeNode {
     this.#sockets = sockets;
   }
 
-  static async start(behaviour: Behaviour): Promise<FakeNode> {
+  static async start(behavior: Behavior): Promise<FakeNode> {
     const server = createServer();
-    const { get = rejectAll, put = rejectAll, update = rejectAll } = behaviour;
+    const { get = rejectAll, put = rejectAll, update = rejectAll } = behavior;
     server.add(KeyValueServiceDefinition, {
       ...unimplemented,
-      ...behaviour,
+      ...behavior,
       get: async (request, context) => get(request, context),
       put: async (request, context) => put(request, context),
       update: async (request, context) => update(request, context),
     });
-    server.add(WatchServiceDefinition, { watch: behaviour.watch ?? rejectAll });
+    server.add(WatchServiceDefinition, { watch: behavior.watch ?? rejectAll });
     server.add(TopologyServiceDefinition, {
       getTopology: rejectAll,
       locate: rejectAll,
       getPlacement: rejectAll,
-      watchTopology: behaviour.watchTopology ?? rejectAll,
+      watchTopology: behavior.watchTopology ?? rejectAll,
     });
     const port = await server.listen('127.0.0.1:0');
     const sockets = new Set<Socket>();

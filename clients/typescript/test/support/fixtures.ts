@@ -2,7 +2,7 @@
 
 import { afterEach } from 'vitest';
 import { Client, type ClientOptions, KindredError } from '../../src/index.ts';
-import { type Behaviour, FakeNode } from './fake-node.ts';
+import { type Behavior, FakeNode } from './fake-node.ts';
 import { ResettingNode } from './resetting-node.ts';
 
 const open: (Disposable | AsyncDisposable)[] = [];
@@ -14,8 +14,8 @@ afterEach(async () => {
   }
 });
 
-export async function node(behaviour: Behaviour): Promise<FakeNode> {
-  const started = await FakeNode.start(behaviour);
+export async function node(behavior: Behavior): Promise<FakeNode> {
+  const started = await FakeNode.start(behavior);
   open.push(started);
   return started;
 }
@@ -40,7 +40,7 @@ export function clientOf(
 }
 
 /** An address with no listener. */
-export const nobody = '127.0.0.1:1';
+export const unreachable = '127.0.0.1:1';
 
 /** Returns the error that an operation fails with. */
 export async function failureOf(result: Promise<unknown>): Promise<KindredError> {

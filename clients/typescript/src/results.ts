@@ -57,7 +57,7 @@ export interface WriteReport {
   readonly topologyEpoch: number;
 }
 
-interface ReadAnswer {
+interface ReadResult {
   /** Covers every stored version, including deletions. */
   readonly context: Context;
   readonly report: ReadReport;
@@ -66,7 +66,7 @@ interface ReadAnswer {
 }
 
 /** The key has exactly one value. */
-export interface Found extends ReadAnswer {
+export interface Found extends ReadResult {
   readonly state: 'found';
   readonly value: Value;
   /** The value with its dot, vector clock and timestamps. */
@@ -74,14 +74,14 @@ export interface Found extends ReadAnswer {
 }
 
 /** The key has siblings, and at least one is a value. Merge them, and put the result with `context`. */
-export interface Conflict extends ReadAnswer {
+export interface Conflict extends ReadResult {
   readonly state: 'conflict';
   /** Sorted by dot. */
   readonly versions: readonly Version[];
 }
 
 /** The key was never written, was deleted or has expired. Pass the context to the next write to supersede the deletion. */
-export interface Absent extends ReadAnswer {
+export interface Absent extends ReadResult {
   readonly state: 'absent';
 }
 
@@ -119,7 +119,7 @@ export type WriteOutcomeResult =
   | { readonly state: 'not-seen'; readonly context: Context };
 
 export function getResultOf(response: GetResponse): GetResult {
-  const answer = {
+  const common = {
     context: Context.fromBytes(response.context),
     report: readReportOf(response.report),
     revision: response.revision,
@@ -133,17 +133,17 @@ export function getResultOf(response: GetResponse): GetResult {
   const versions = response.versions.map(versionOf);
   switch (response.state) {
     case GetResponse_State.STATE_ABSENT:
-      return { state: 'absent', ...answer };
+      return { state: 'absent', ...common };
     case GetResponse_State.STATE_CONFLICT:
-      return { state: 'conflict', versions, ...answer };
+      return { state: 'conflict', versions, ...common };
     case GetResponse_State.STATE_FOUND: {
       const version = versions[0];
-      if (version?.kind === 'value') return { state: 'found', value: version.value, version, ...answer };
+      if (version?.kind === 'value') return { state: 'found', value: version.value, version, ...common };
       break;
     }
     default:
   }
-  throw new MalformedAnswer(`state ${response.state} with ${versions.length} versions`);
+  throw new MalformedResponse(`state ${response.state} with ${versions.length} versions`);
 }
 
 /** Returns the key's CRDT value, or `undefined` if the key is absent. Throws TypeMismatch for a plain value. */
@@ -194,8 +194,8 @@ export class TypeMismatch extends Error {
 }
 
 /** The server's response violates the API contract. */
-export class MalformedAnswer extends Error {
-  override readonly name = 'MalformedAnswer';
+export class MalformedResponse extends Error {
+  override readonly name = 'MalformedResponse';
 }
 
 function versionOf(version: WireVersion): Version {
@@ -218,7 +218,7 @@ function storedValue({ data, contentType, metadata }: WireValue): Value {
 }
 
 function dotOf(dot: WireDot | undefined): Dot {
-  if (dot === undefined) throw new MalformedAnswer('the response has no dot');
+  if (dot === undefined) throw new MalformedResponse('the response has no dot');
   return dot;
 }
 
@@ -227,12 +227,12 @@ function microsOf({ seconds, nanos }: Timestamp): number {
 }
 
 function readReportOf(report: WireReadReport | undefined): ReadReport {
-  if (report === undefined) throw new MalformedAnswer('the response has no report');
+  if (report === undefined) throw new MalformedResponse('the response has no report');
   return { ...report, achieved: levelNames.get(report.achieved) };
 }
 
 function writeReportOf(report: WireWriteReport | undefined): WriteReport {
-  if (report === undefined) throw new MalformedAnswer('the response has no report');
+  if (report === undefined) throw new MalformedResponse('the response has no report');
   return { ...report, achieved: levelNames.get(report.achieved) };
 }
 

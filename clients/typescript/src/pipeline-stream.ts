@@ -8,7 +8,7 @@ import { wireDuration } from './options.ts';
 import { deferred } from './waiting.ts';
 
 /** The part of an operation that the stream uses. */
-export interface LaneOperation {
+export interface StreamOperation {
   readonly op: NonNullable<Operation['op']>;
   /** The approximate encoded size in bytes. */
   readonly size: number;
@@ -17,16 +17,16 @@ export interface LaneOperation {
   readonly remainingMs: number;
   /** Called when the operation is written to the stream. From then on, a node may have received it. */
   sent(): void;
-  answered(result: OperationResult, endpoint: Endpoint): void;
+  received(result: OperationResult, endpoint: Endpoint): void;
   failed(failure: Failure, endpoint: Endpoint): void;
 }
 
 /** Callbacks from a stream to its pipeline. */
-export interface LaneEvents {
+export interface StreamEvents {
   /** Called when the stream has ended, before its pending operations fail. */
   readonly onEnd: () => void;
   /** Called when the server rejects the stream's token. Returns true if the caller has a different token for a new stream. */
-  readonly onUnknownCaller: () => boolean;
+  readonly onTokenRejected: () => boolean;
 }
 
 const UNAUTHENTICATED = 16;
@@ -35,10 +35,10 @@ const UNAUTHENTICATED = 16;
 const OPERATIONS_MAX = 1000;
 const BYTES_MAX = 1024 * 1024;
 
-export class Lane {
+export class PipelineStream {
   readonly #endpoint: Endpoint;
-  #queue: LaneOperation[] = [];
-  readonly #sent = new Map<number, LaneOperation>();
+  #queue: StreamOperation[] = [];
+  readonly #sent = new Map<number, StreamOperation>();
   readonly #ended: Promise<void>;
   #lastId = 0;
   #wake = deferred();
@@ -46,13 +46,13 @@ export class Lane {
   #isEnding = false;
 
   /** Opens the stream. */
-  constructor(endpoint: Endpoint, call: StubCall, events: LaneEvents) {
+  constructor(endpoint: Endpoint, call: StubCall, events: StreamEvents) {
     this.#endpoint = endpoint;
     this.#ended = this.#run(call, events);
   }
 
   /** Queues an operation, to be sent with the others from this event-loop iteration. */
-  add(operation: LaneOperation): void {
+  add(operation: StreamOperation): void {
     this.#queue.push(operation);
     if (this.#isWakePlanned) return;
     this.#isWakePlanned = true;
@@ -63,7 +63,7 @@ export class Lane {
   }
 
   /** True if any sent operation has no response, including operations that were abandoned. */
-  get isUnanswered(): boolean {
+  get hasPending(): boolean {
     return this.#sent.size > 0;
   }
 
@@ -74,16 +74,16 @@ export class Lane {
     await this.#ended;
   }
 
-  async #run(call: StubCall, { onEnd, onUnknownCaller }: LaneEvents): Promise<void> {
+  async #run(call: StubCall, { onEnd, onTokenRejected }: StreamEvents): Promise<void> {
     let failure: Failure;
     try {
       for await (const { results } of this.#endpoint.keyValue.pipeline(this.#messages(), call)) {
         for (const result of results) {
           const operation = this.#sent.get(result.id);
           this.#sent.delete(result.id);
-          if (result.status?.code === UNAUTHENTICATED && onUnknownCaller())
+          if (result.status?.code === UNAUTHENTICATED && onTokenRejected())
             operation?.failed(outdatedToken(this.#endpoint.address), this.#endpoint);
-          else operation?.answered(result, this.#endpoint);
+          else operation?.received(result, this.#endpoint);
         }
       }
       failure = streamEnded(this.#endpoint.address);

@@ -1,4 +1,4 @@
-import { ArgumentRefused } from './error.ts';
+import { InvalidArgument } from './error.ts';
 import { cancelled, type Failure, type Sent, timedOut } from './failure.ts';
 import type { CallOptions } from './options.ts';
 
@@ -6,7 +6,7 @@ import type { CallOptions } from './options.ts';
 const TIMEOUT_MS_MAX = 99_999_999;
 
 /** The deadline and attempt limit of one operation. Combines the deadline and the caller's signal into one signal. */
-export class Patience {
+export class RetryBudget {
   readonly timeoutMs: number;
   readonly attempts: number;
   readonly #deadlineMs: number;
@@ -15,15 +15,15 @@ export class Patience {
   readonly #callerSignal: AbortSignal | undefined;
   readonly #onAbort = (): void => this.#controller.abort();
 
-  /** Throws ArgumentRefused. */
+  /** Throws InvalidArgument. */
   constructor(options: CallOptions, defaults: { readonly timeoutMs: number; readonly attempts: number }) {
     this.timeoutMs = options.timeoutMs ?? defaults.timeoutMs;
     this.attempts = options.attempts ?? defaults.attempts;
     if (!(this.timeoutMs > 0 && this.timeoutMs <= TIMEOUT_MS_MAX)) {
-      throw new ArgumentRefused('timeoutMs', `must be greater than 0 and at most ${TIMEOUT_MS_MAX}`);
+      throw new InvalidArgument('timeoutMs', `must be greater than 0 and at most ${TIMEOUT_MS_MAX}`);
     }
     if (!(Number.isInteger(this.attempts) && this.attempts > 0)) {
-      throw new ArgumentRefused('attempts', 'must be a positive integer');
+      throw new InvalidArgument('attempts', 'must be a positive integer');
     }
     this.#deadlineMs = performance.now() + this.timeoutMs;
     this.#timer = setTimeout(this.#onAbort, this.timeoutMs);
