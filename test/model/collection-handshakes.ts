@@ -1,6 +1,6 @@
 /**
- * Who exchanges anything with whom in the model of tombstones. Stores greet each other first, and judge whether the other one may come back as it
- * is: one that is outdated begins anew with an empty disk, and one that was set back takes another id.
+ * Handshakes in the tombstone model. Before two stores exchange data, each checks whether the other may rejoin in its current
+ * state. An outdated store restarts with an empty disk, and a rolled-back store takes a new ID.
  */
 
 import type { HandshakeStore, StoreProcess } from '../../src/core/membership/store-process.ts';
@@ -15,12 +15,12 @@ export interface StoreHandshakesDependencies {
   readonly rules: CollectionRules;
   readonly trace: ((line: string) => void) | undefined;
   readonly nowMs: () => number;
-  /** What others have begun with the former process of the node is over. */
+  /** Cancels any work that peers started with the node's previous process. */
   readonly onStart: (node: Node) => void;
 }
 
 export class StoreHandshakes {
-  /** How often a store was found to be outdated. */
+  /** The number of times that a store was found to be outdated. */
   outdated = 0;
   readonly #deps: StoreHandshakesDependencies;
   readonly #cut = new Set<string>();
@@ -35,7 +35,7 @@ export class StoreHandshakes {
     return node.up && this.#deps.nowMs() >= node.stillUntilMs;
   }
 
-  /** The node hears the newest mark of its peer. */
+  /** Records the peer's latest watermark on the node. */
   hear(node: Node, peer: Node): void {
     if (peer === node || !this.talk(node, peer)) return;
     node.heard.set(peer.index, { process: peer.process, mark: peer.disk.mark });
@@ -99,7 +99,7 @@ export class StoreHandshakes {
     return { ...node.process, formerReplicaId: former?.replicaId ?? 0, formerMark: former?.mark ?? 0 };
   }
 
-  /** Whether the two exchange anything now. The first time they greet, and judge each other. */
+  /** Returns true if the two nodes can exchange data. The first contact performs the handshake, in which each checks the other. */
   talk(one: Node, other: Node): boolean {
     if (!this.runs(one) || !this.runs(other) || this.#cut.has(pair(one, other))) return false;
     if (!one.friends.has(other.index) || !other.friends.has(one.index)) {
@@ -116,13 +116,15 @@ export class StoreHandshakes {
     return one.disk.former === undefined && other.disk.former === undefined;
   }
 
-  /** What `judge` makes of the greeting of `node`: false if it is refused, and what becomes of it then. */
+  /** Validates the handshake of `node` on `check`. If the handshake is rejected, restarts `node` and returns false. */
   #check(check: Node, node: Node): boolean {
     const handshake = this.#handshake(node);
     const relied = check.disk.comparisons.get(node.index)?.relied.at(-1);
     const ofNode = relied === undefined ? undefined : { process: relied.process, mark: relied.peerMark };
     if (this.#deps.rules.outdated(handshake, (id) => check.disk.fences.get(id), ofNode)) {
-      this.#deps.trace?.(`${names[check.index]} finds ${names[node.index]} outdated: it comes back empty`);
+      this.#deps.trace?.(
+        `${names[check.index]} finds ${names[node.index]} outdated: it restarts with an empty disk`,
+      );
       this.outdated++;
       node.disk = this.emptyDisk();
       node.older = [];
@@ -135,7 +137,7 @@ export class StoreHandshakes {
       (heard !== undefined && isEarlier(handshake, heard.process, heard.mark)) ||
       (known !== undefined && isEarlier(handshake, known.process, known.peerMark));
     if (isSetBack) {
-      this.#deps.trace?.(`${names[check.index]} finds ${names[node.index]} set back: it takes another id`);
+      this.#deps.trace?.(`${names[check.index]} finds ${names[node.index]} rolled back: it takes a new ID`);
       this.takeNewId(node);
       this.start(node);
       return false;

@@ -4,8 +4,8 @@ import { type CollectionRules, plantedBugs, realRules } from './collection-rules
 
 const runs = 2_000;
 /**
- * The first run of 40,000 that finds each planted bug. When a change of the model moves one, the test searches from the
- * beginning and says where it is now.
+ * The first of 40,000 runs that finds each planted bug. If a change to the model moves a bug to another run, the test searches from
+ * the start and reports the new number.
  */
 const foundIn: Readonly<Record<string, number>> = {
   'collected-by-the-clock': 49,
@@ -21,7 +21,7 @@ const foundIn: Readonly<Record<string, number>> = {
 };
 const bugRuns = 40_000;
 
-test(`in ${runs} random runs no deleted value comes back, though tombstones are forgotten`, () => {
+test(`no deleted value reappears in ${runs} random runs that collect tombstones`, () => {
   let collected = 0;
   let outdated = 0;
   for (let seed = 1; seed <= runs; seed++) {
@@ -33,12 +33,12 @@ test(`in ${runs} random runs no deleted value comes back, though tombstones are 
     runCollectionModel(seed, realRules, (line) => trace.push(line));
     expect.fail(`seed ${seed}: ${run.violation.kind}: ${run.violation.detail}\n${trace.join('\n')}`);
   }
-  // Runs in which nothing is forgotten, and nobody comes back too late, say nothing.
+  // The runs prove nothing unless tombstones are collected and some stores return too late.
   expect(collected).toBeGreaterThan(runs / 20);
   expect(outdated).toBeGreaterThan(runs / 20);
 });
 
-test('a run is wholly determined by its seed', () => {
+test('the seed fully determines a run', () => {
   const traceOf = (seed: number): string[] => {
     const trace: string[] = [];
     runCollectionModel(seed, realRules, (line) => trace.push(line));
@@ -47,14 +47,14 @@ test('a run is wholly determined by its seed', () => {
   for (let seed = 1; seed <= 50; seed++) expect(traceOf(seed)).toEqual(traceOf(seed));
 });
 
-test.for(Object.entries(plantedBugs))('%s is found', ([name, rules]) => {
+test.for(Object.entries(plantedBugs))('finds %s', ([name, rules]) => {
   const known = foundIn[name];
   if (known !== undefined && runCollectionModel(known, rules).violation !== undefined) return;
   const now = firstFound(rules);
   expect.fail(
     now === undefined
-      ? `${name} is not found in ${bugRuns} runs`
-      : `${name} is found in run ${now}, and not in ${known} any more: write the new number down here`,
+      ? `${name} was not found in ${bugRuns} runs`
+      : `${name} was found in run ${now} instead of run ${known}: update foundIn`,
   );
 });
 

@@ -1,11 +1,10 @@
 /**
- * Random runs of one key on three stores that write, delete, compare, collect, crash, come back old or empty, and hand over
- * hints late, with the store's own decisions in the path. A deleted value must never come back: no quorum read shows it while
- * no store has forgotten anything since all were last level, and nobody holds it once all are level in the end.
+ * A randomized model of tombstone collection that runs Kindred's own decision logic. Three stores of one key write, delete, run
+ * anti-entropy, collect, crash, restart with an old or empty disk, and replay hints late. A deleted value must never reappear: no
+ * quorum read returns it unless a store has lost data since the last full sync, and no store holds it after the final sync.
  *
- * The assumptions (ADR 16): a deletion counts once two of three stores hold it; one store at a time forgets, until all have
- * compared with all; a message comes within `messageMs` or never, which is half of the grace here; and no clock goes back while
- * a disk is replaced.
+ * Assumptions (ADR 16): a deletion counts once two of the three stores hold it. Only one store loses data between full syncs.
+ * A message arrives within `messageMs` (half the grace period here) or never. No clock goes backward while a disk is replaced.
  */
 
 import { dotText, type OwnReplica } from '../../src/core/causality/clocks.ts';
@@ -47,14 +46,14 @@ export interface CollectionViolation {
 
 export interface CollectionRun {
   readonly violation: CollectionViolation | undefined;
-  /** How often a tombstone was deleted: a run without says nothing. */
+  /** The number of tombstones collected. A run that collects none proves nothing. */
   readonly collected: number;
   readonly outdated: number;
 }
 
 export type Trace = (line: string) => void;
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runCollectionModel(seed: number, rules: CollectionRules, trace?: Trace): CollectionRun {
   return new Model(seed, rules, trace).play();
 }
@@ -107,7 +106,7 @@ class Model {
 
   play(): CollectionRun {
     const steps = this.#random.between(60, 220);
-    // Some runs are quiet, so that comparisons ripen; some are not.
+    // Some runs are quiet, so that anti-entropy results can outlast the grace period.
     const calm = this.#random.pick([0, 20, 50]);
     for (let step = 0; step < steps && this.#violation === undefined; step++) {
       this.#pass(this.#random.below(this.#random.percent(25) ? graceMs / 2 : 60));
@@ -140,7 +139,7 @@ class Model {
     this.#nowMs += ms;
     for (const node of this.#nodes) {
       if (!this.#handshakes.runs(node)) continue;
-      // A gap counts for a little at most (running-time.ts).
+      // A time jump adds only a limited amount of running time (see running-time.ts).
       node.disk.runningMs += Math.min(ms, graceMs / 4);
       node.disk.mark = Math.max(node.disk.mark + 1, this.#wallMs(node) * 1_000);
       node.disk.born = Math.min(node.disk.born, node.disk.mark);
@@ -149,7 +148,7 @@ class Model {
       this.#collect(node);
       if (node.disk.record !== undefined) this.#adopt(node, node.disk.record);
       for (const peer of this.#nodes) if (this.#random.percent(70)) this.#handshakes.hear(node, peer);
-      // As the schedule of anti-entropy does it.
+      // Simulates the anti-entropy schedule.
       if (this.#random.percent(25)) this.#compare(node, this.#node());
     }
     this.#messages = this.#messages.filter((message) => {
@@ -179,7 +178,7 @@ class Model {
     const before = node.disk.record;
     node.disk.record = record;
     if (before !== undefined && digestOf(before) === digestOf(record)) return;
-    // A power failure between two files of a log: the record is kept, and its entry is not.
+    // Simulates a power failure between two log files, which keeps the record but loses its index entry.
     if (deathOf(record) !== undefined && !this.#random.percent(10)) this.#arrived(node, record);
   }
 
@@ -187,7 +186,7 @@ class Model {
     node.disk.entry = { atMs: this.#ageMs(node), digest: digestOf(record) };
   }
 
-  /** An entry that was lost is made anew as soon as somebody looks. */
+  /** Recreates a lost index entry when the record is next accessed. */
   #adopt(node: Node, record: VersionedRecord): void {
     const { entry } = node.disk;
     const counts = entry !== undefined && this.#rules.entryCounts(entry.digest, digestOf(record));
@@ -292,7 +291,7 @@ class Model {
     this.#receive(node, message.record);
   }
 
-  /** A read at quorum, coordinated by `node`: merges two answers, shows them, and repairs. */
+  /** Performs a quorum read coordinated by `node`, which merges two responses, checks the result and repairs the replicas. */
   #read(node: Node): void {
     const others = this.#nodes.filter((other) => other !== node && this.#handshakes.talk(node, other));
     const peer = others[this.#random.below(others.length)];
@@ -310,9 +309,9 @@ class Model {
     }
     if (merged === undefined) return;
     const revived = this.#deleted.revivedIn(merged);
-    // The same node asked twice, or a store that has forgotten: two of three do not overlap with what was acknowledged.
+    // After a store has lost data, a quorum may no longer overlap with the one that acknowledged the deletion.
     if (revived !== undefined && this.#forgetter === undefined) {
-      this.#report('deleted value read', `${both.map((each) => names[each.index])} show ${revived}`);
+      this.#report('deleted value read', `${both.map((each) => names[each.index])} return ${revived}`);
     }
     const still = this.#random.percent(20);
     for (const [at, each] of both.entries()) {
@@ -333,7 +332,7 @@ class Model {
     if (this.#rules.takesHint(hint.receiverMark, collectedMark, born)) this.#receive(target, hint.record);
   }
 
-  // ---- Comparisons and collection ----
+  // ---- Anti-entropy and collection ----
 
   #compare(from: Node, to: Node): void {
     if (from === to || !this.#handshakes.talk(from, to)) return;
@@ -375,7 +374,7 @@ class Model {
     from.disk.comparisons.set(to.index, withEnded(kept, ended, graceMs));
   }
 
-  /** As src/repair/anti-entropy/key-repair.ts does it. */
+  /** Mirrors src/repair/anti-entropy/key-repair.ts. */
   #exchange(from: Node, to: Node): void {
     const isListed = (node: Node): boolean =>
       node.disk.record !== undefined && !this.#checked(node, this.#rules.leavesOut);
@@ -414,7 +413,7 @@ class Model {
       const settled = settledExchange(kept, this.#ageMs(node), graceMs);
       node.disk.collectedMark = Math.max(node.disk.collectedMark, settled?.ownMark ?? 0);
     }
-    this.#trace?.(`${this.#nowMs} ${names[node.index]} forgets the deletion`);
+    this.#trace?.(`${this.#nowMs} ${names[node.index]} collects the tombstone`);
     node.disk.record = undefined;
     node.disk.entry = undefined;
     this.#collected++;
@@ -443,10 +442,10 @@ class Model {
       node.disk = this.#handshakes.emptyDisk();
       node.older = [];
     } else {
-      this.#trace?.(`${this.#nowMs} ${names[node.index]} comes back with an old disk`);
+      this.#trace?.(`${this.#nowMs} ${names[node.index]} restarts with an old disk`);
       node.disk = copyOf(older);
       node.unproven = true;
-      // A copy of the files is found out at once; a snapshot of the volume only by those who know more of it.
+      // A copy of the files is detected immediately. A volume snapshot is detected only by peers that have seen a later state.
       if (this.#random.percent(50)) this.#handshakes.takeNewId(node);
     }
     this.#handshakes.start(node);
@@ -459,7 +458,7 @@ class Model {
   }
 
   #jump(node: Node): void {
-    // Ahead, and never back: a store that is made after its clock went back could not tell hints for the one before it.
+    // Clocks only jump forward. A store created after a backward jump couldn't recognize hints meant for its predecessor.
     node.skewMs += this.#random.pick([0, 3 * graceMs, 20 * graceMs]);
   }
 
@@ -467,20 +466,20 @@ class Model {
     this.#handshakes.cutOrHeal(this.#node(), this.#node());
   }
 
-  /** All are up, and compare with all: what is left of a store that forgot is level again. */
+  /** Starts every node and runs anti-entropy between all pairs, which brings a store that lost data back in sync. */
   #level(): void {
     this.#handshakes.healAll();
     for (const node of this.#nodes) {
       node.stillUntilMs = 0;
       if (!node.up) this.#comeBack(node);
     }
-    // Greetings may end in a store that is outdated or set back, which greets again.
+    // A handshake may restart an outdated or rolled-back store, which then needs another handshake.
     for (let round = 0; round < 6; round++) this.#eachPair((one, other) => this.#handshakes.talk(one, other));
     for (let round = 0; round < 3; round++) this.#eachPair((one, other) => this.#exchange(one, other));
     this.#forgetter = undefined;
   }
 
-  /** Faults end; what is on its way comes, and all become level. */
+  /** Stops the faults, delivers everything in flight and syncs all stores. */
   #end(): void {
     this.#level();
     for (const message of this.#messages.filter(({ untilMs }) => untilMs >= this.#nowMs)) {

@@ -1,6 +1,6 @@
 /**
- * The decisions about tombstones under test, as the model calls them, and planted bugs: the same with one rule broken. A
- * model that has never caught anything proves nothing, so every bug here must be found.
+ * The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here, which shows that
+ * it can catch real ones.
  */
 
 import type { HandshakeStore } from '../../src/core/membership/store-process.ts';
@@ -21,7 +21,7 @@ import {
   type TombstoneTimes,
 } from '../../src/core/repair/tombstone.ts';
 
-/** What a replica answers, lists and deletes, whom it believes, and what it takes. */
+/** Decides what a replica returns, lists and collects, which peers it trusts, and which hints it accepts. */
 export interface CollectionRules {
   readonly responsesAbsent: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
   readonly leavesOut: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
@@ -34,21 +34,20 @@ export interface CollectionRules {
   ) => boolean;
   readonly stillValid: (kept: PeerExchanges, store: HandshakeStore) => PeerExchanges;
   readonly takesHint: (receiverMark: number, collectedMark: number, bornMark: number) => boolean;
-  /** Hints grow too old, as a part of the grace of their holder's running time. */
+  /** The maximum age of a hint in its holder's running time, as a fraction of the grace period. */
   readonly hintAgePart: number;
-  /** Whether an index entry counts for the record that is there. */
+  /** Whether an index entry applies to the stored record. */
   readonly entryCounts: (entryDigest: string, recordDigest: string) => boolean;
-  /** Whether the mark that ends a comparison is stored after what was compared, and greater than all before. */
+  /** Whether an exchange ends with a new, higher watermark that is stored after the exchanged data. */
   readonly marksExchanges: boolean;
-  /** Whether a store with the data of another serves only once all have judged it. */
+  /** Whether a store with another store's data waits for all peers to validate it before it serves. */
   readonly waitsForJudges: boolean;
-  /** Whether a process that stood still drops the repairs that it had in its hands. */
+  /** Whether a process drops its pending repairs after a stall. */
   readonly dropsLateRepairs: boolean;
-  /** Whether ages are running time, and not the wall clock. */
+  /** Whether ages use running time instead of the wall clock. */
   readonly runningTime: boolean;
 }
 
-/** The rules of the store. */
 export const realRules: CollectionRules = {
   responsesAbsent: isCollectable,
   leavesOut: isSettled,
@@ -67,38 +66,37 @@ export const realRules: CollectionRules = {
 };
 
 /**
- * Each is `realRules` with one rule broken. Not among them, because three stores that read from two and forget one at a time
- * show them too seldom (none in 40,000 runs): stores that do not wait for their judges, repairs after a standstill, and ages
- * by the wall clock.
+ * Each bug is `realRules` with one rule broken. Three bugs are omitted because this model triggers them too rarely (never in 40,000
+ * runs): serving before peers have validated the store, sending repairs after a stall, and measuring ages by the wall clock.
  */
 export const plantedBugs: Readonly<Record<string, CollectionRules>> = {
-  /** Deleted as soon as the clock says so: riak's delete_mode, Cassandra without repair. */
+  /** Collects by age alone, like Riak's delete_mode or Cassandra without repair. */
   'collected-by-the-clock': { ...realRules, mayDelete: (death, _times, rules) => isAged(death, rules) },
-  /** Deleted as soon as all have been compared with: nothing is waited for, and no fence stands. */
+  /** Collects right after anti-entropy with all peers, without a grace period or a fence. */
   'collected-without-waiting': { ...realRules, mayDelete: isSettled },
-  /** Stores that come back in an earlier state are welcome. */
+  /** Accepts stores that return in an earlier state. */
   'fence-missing': { ...realRules, outdated: () => false },
-  /** Only the ids that were relied on are fenced, and not the stores that the node had before. */
+  /** Fences only the store IDs that collection relied on, and not the node's earlier stores. */
   'older-disks-unfenced': {
     ...realRules,
     outdated: (store, fenceOf) => isOutdated(store, fenceOf, undefined),
   },
-  /** What was compared is believed of whatever store the peer comes back with. */
+  /** Keeps trusting anti-entropy results after the peer returns with a different store. */
   'comparisons-outlive-their-store': { ...realRules, stillValid: (kept) => kept },
-  /** Hints are taken however old they are. */
+  /** Accepts hints of any age. */
   'hints-unfenced': { ...realRules, takesHint: () => true, hintAgePart: Number.POSITIVE_INFINITY },
-  /** The time of an older tombstone passes for that of the one that is there. */
+  /** Applies the arrival time of an older tombstone to the current one. */
   'index-not-bound-to-the-record': { ...realRules, entryCounts: () => true },
-  /** Reads answer absent what is only old. */
+  /** Reads treat a tombstone as absent based on its age alone. */
   'aged-instead-of-collectable-in-reads': {
     ...realRules,
     responsesAbsent: (death, _times, rules) => isAged(death, rules),
   },
-  /** Listings leave out what is only old, wherever it is or is not. */
+  /** Listings omit an old tombstone even if some replicas lack it. */
   'aged-instead-of-settled-in-listings': {
     ...realRules,
     leavesOut: (death, _times, rules) => isAged(death, rules),
   },
-  /** The mark that ends a comparison may be one that was stored before it. */
+  /** An exchange may end with a watermark that was stored before the exchange. */
   'comparison-ends-with-an-old-mark': { ...realRules, marksExchanges: false },
 };

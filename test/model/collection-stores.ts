@@ -1,4 +1,4 @@
-/** The stores of the model of tombstones: what is on their disks, what their processes know, and what is on its way between them. */
+/** The state of the tombstone model: disks, processes and in-flight messages. */
 
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
@@ -19,11 +19,11 @@ export interface Hint {
   readonly to: number;
   readonly record: VersionedRecord;
   readonly receiverMark: number;
-  /** Running time of its holder. */
+  /** In the holder's running time. */
   readonly keptAtMs: number;
 }
 
-/** What is on a disk. Nothing in it is ever changed in place but by its node. */
+/** The contents of a disk. Only the disk's own node mutates them. */
 export interface Disk {
   replica: number;
   former: { readonly replicaId: number; readonly mark: number } | undefined;
@@ -47,12 +47,12 @@ export interface Node {
   stillUntilMs: number;
   skewMs: number;
   process: StoreProcess;
-  /** Whose greeting this process has taken, and who has taken its own. */
+  /** The peers with which this process has completed a handshake in both directions. */
   readonly friends: Set<number>;
   readonly latest: Map<number, EndedExchange>;
-  /** By node: the newest mark of its store. */
+  /** The latest watermark of each peer's store. */
   readonly heard: Map<number, { process: StoreProcess; mark: number }>;
-  /** Since it came back old: it names no writes before all have seen it. */
+  /** True after a restart from an old disk. The node assigns no dots until all peers have seen it. */
   unproven: boolean;
 }
 
@@ -60,7 +60,7 @@ export interface Message {
   readonly to: number;
   readonly record: VersionedRecord;
   readonly untilMs: number;
-  /** In the hands of a process that stands still: it is sent when that goes on. */
+  /** The stalled process that holds this message and sends it on resuming. */
   readonly heldBy: Node | undefined;
 }
 

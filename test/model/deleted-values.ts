@@ -1,4 +1,4 @@
-/** Which values of the model of tombstones are deleted for good: a deletion that two of three stores hold covers them. */
+/** Tracks permanently deleted values in the tombstone model: those covered by a deletion that two of the three stores hold. */
 
 import { covers, type Dot, dotText, type VectorClock } from '../../src/core/causality/clocks.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
@@ -11,7 +11,7 @@ export interface ModelWrite {
 
 export class DeletedValues {
   readonly #written: ModelWrite[] = [];
-  /** By dot of a value, the deletion. */
+  /** Maps the dot of a value to its deletion. */
   readonly #deletions = new Map<string, string>();
 
   get writes(): number {
@@ -25,7 +25,7 @@ export class DeletedValues {
       if (isValue && covers(write.clock, dot)) this.#deletions.set(dotText(dot), dotText(write.dot));
   }
 
-  /** A value of the record that was deleted for good. */
+  /** Describes a permanently deleted value in the record, if there is one. */
   revivedIn({ versions }: VersionedRecord): string | undefined {
     for (const { dot, value } of versions) {
       const deletion = value === undefined ? undefined : this.#deletions.get(dotText(dot));

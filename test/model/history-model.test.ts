@@ -3,7 +3,7 @@ import { runHistoryModel } from './history-model.ts';
 import { type HistoryRules, plantedBugs, realRules } from './history-rules.ts';
 
 const runs = 1_500;
-/** The first run that finds each planted bug. When a change of the model moves one, the test searches from the beginning. */
+/** The first run that finds each planted bug. If a change to the model moves a bug, the test searches from the start. */
 const foundIn: Readonly<Record<string, number>> = {
   'closed-at-once': 1,
   'messages-not-awaited': 125,
@@ -19,7 +19,7 @@ const foundIn: Readonly<Record<string, number>> = {
 };
 const bugRuns = 20_000;
 
-test(`in ${runs} random runs no closed epoch hides a write that nobody has seen`, () => {
+test(`no compacted epoch hides an unseen write in ${runs} random runs`, () => {
   let closed = 0;
   for (let seed = 1; seed <= runs; seed++) {
     const run = runHistoryModel(seed, realRules);
@@ -29,18 +29,18 @@ test(`in ${runs} random runs no closed epoch hides a write that nobody has seen`
     runHistoryModel(seed, realRules, (line) => trace.push(line));
     expect.fail(`seed ${seed}: ${run.violation}\n${trace.join('\n')}`);
   }
-  // Runs in which nothing is closed say nothing.
+  // Runs that compact nothing prove nothing.
   expect(closed).toBeGreaterThan(runs / 5);
 });
 
-test.for(Object.entries(plantedBugs))('%s is found', ([name, rules]) => {
+test.for(Object.entries(plantedBugs))('finds %s', ([name, rules]) => {
   const known = foundIn[name];
   if (known !== undefined && runHistoryModel(known, rules).violation !== undefined) return;
   const now = firstFound(rules);
   expect.fail(
     now === undefined
-      ? `${name} is not found in ${bugRuns} runs`
-      : `${name} is found in run ${now}, and not in ${known} any more: write the new number down here`,
+      ? `${name} was not found in ${bugRuns} runs`
+      : `${name} was found in run ${now} instead of run ${known}: update foundIn`,
   );
 });
 

@@ -1,12 +1,12 @@
 /**
- * Random runs of one key whose replicas end uncleanly and lose their disks again and again, while epochs are closed
- * (core/repair/complete-history.ts). Three replicas, and a fourth node that keeps hints for them and makes versions while all are down.
+ * A randomized model of vector clock compaction (core/repair/complete-history.ts). The three replicas of one key repeatedly crash
+ * and lose their disks. A fourth node keeps hints for them, and creates versions while all three are down.
  *
- * Explicit sets of writes say what each state has seen. A closed entry may stand only for writes that were seen, or that exist nowhere
- * any more; else a merge drops a version that nobody has seen, and the record differs from the sets.
+ * Explicit sets of writes track what each state has seen. A compacted entry may cover only writes that were seen or no longer exist
+ * anywhere. Otherwise a merge drops an unseen version, and the record differs from the sets.
  *
- * The assumptions: a message arrives within a grace or never; one replica at a time loses its disk, until all have compared with all;
- * what was acknowledged was on stable storage; the fourth node keeps its disk.
+ * Assumptions: a message arrives within one grace period or never. Only one replica loses its disk between full syncs. Acknowledged
+ * writes are on stable storage. The fourth node keeps its disk.
  */
 
 import { crc32 } from 'node:zlib';
@@ -38,11 +38,11 @@ import { setText, writesMax } from './record-specification.ts';
 
 export interface HistoryRun {
   readonly violation: string | undefined;
-  /** How often epochs were closed: a run without says nothing. */
+  /** The number of compactions. A run without any proves nothing. */
   readonly closed: number;
 }
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runHistoryModel(seed: number, rules: HistoryRules, trace?: Trace): HistoryRun {
   const model = new HistoryModel(seed, rules, trace);
   try {
@@ -83,13 +83,13 @@ class HistoryModel {
   #messages: Message[] = [];
   #exchanges: Compared[] = [];
   #forgetter: number | undefined;
-  /** The only way in which a write is sent now. */
+  /** If set, writes are sent only this way. */
   #only: 'message' | 'hint' | undefined;
-  /** Unclean ends in a hundred steps. With few of them processes live long enough to close epochs. */
+  /** Crashes per 100 steps. A low rate lets processes live long enough to compact epochs. */
   readonly #faults: number;
   readonly #handsOver: number;
   readonly #syncs: number;
-  /** Of a hundred steps, those before which much time passes. */
+  /** The percentage of steps that follow a large time jump. */
   readonly #jumps: number;
   readonly #loses: number;
   readonly #compares: number;
@@ -166,18 +166,18 @@ class HistoryModel {
       requestId: undefined,
     };
     const isFallback = node.index === fallbackNode;
-    // It knows nothing of the key, and opens an epoch for each.
+    // A fallback node has no record of the key, and opens a new epoch for each write.
     const local = isFallback ? absent : node.state;
     const decision = decideWrite(local.record, intent, {
       bucket: { conflictPolicy: replicas.policy, siblingsMax: 100 },
       own: replicas.own(node),
       nowMicros: replicas.nowMs,
-      // A stand-in has nobody to ask, and a home may have asked in vain.
+      // A fallback node has no peers to fetch from, and a replica's fetch may have failed.
       needsClosed: !isFallback && write % 3 > 0,
       tick: (after: number) => Math.max(after + 1, replicas.nowMs * 1_000 + write),
     });
     if (decision.kind !== 'write') {
-      // It asks the others.
+      // The replica fetches the record from its peers.
       if (!isFallback)
         for (const peer of replicas.nodes) if (peer !== node) replicas.receive(node, peer.state);
       return;
@@ -196,7 +196,7 @@ class HistoryModel {
     const writtenAt = made?.writtenAt ?? 0;
     const specified = { request: write, past, named: past, recorded: past, sight: write, order, writtenAt };
     const sets = specification.write(local, specified, { remembered: 0, isOld: false });
-    replicas.tell(`n${node.index} makes write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
+    replicas.tell(`n${node.index} creates write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
     if (isFallback) {
       const state = replicas.stateOf(record, sets);
       for (const to of primaries) node.hints.push({ to, state });
@@ -219,7 +219,9 @@ class HistoryModel {
     return decoded.context;
   }
 
-  /** What the reader had seen, as far as this context says so. Of closed epochs it says what is `known` where it is written. */
+  /**
+   * Returns the writes that the reader saw and the context covers. Compacted epochs cover only what the receiver has in `known`.
+   */
   #pastOf({ clock, dots }: CausalContext, reader: Reader, known: VectorClock): number {
     const closed = clock.filter(({ counter }) => counter === allWrites);
     const open = clock.filter(({ counter }) => counter !== allWrites);
@@ -261,7 +263,7 @@ class HistoryModel {
     } else if (dice < 65) {
       this.#messages.push({ to, state, untilMs: replicas.nowMs + this.#random.below(graceMs), write });
     } else if (dice < 90 && write !== undefined) {
-      // The coordinator keeps a hint, or a node that stands in keeps one that counts.
+      // Either the coordinator keeps a hint, or a fallback node keeps one that counts toward the consistency level.
       const keeper = this.#random.percent(50) ? from : (replicas.nodes[fallbackNode] as Node);
       keeper.hints.push({ to, state });
       if (keeper !== from) replicas.acknowledge(write, to);
@@ -271,7 +273,7 @@ class HistoryModel {
   #deliver(): void {
     const message = this.#messages[this.#random.below(this.#messages.length)];
     if (message === undefined) return;
-    // Sometimes it comes again.
+    // Some messages are delivered again.
     if (this.#random.percent(80)) this.#messages = this.#messages.filter((each) => each !== message);
     this.#replicas.receive(this.#replicas.nodes[message.to] as Node, message.state);
   }
@@ -285,7 +287,7 @@ class HistoryModel {
     node.hints = node.hints.filter((each) => each !== hint);
   }
 
-  // ---- Comparisons ----
+  // ---- Anti-entropy ----
 
   #compare(from: Node, to: Node): void {
     if (from === to || this.#exchanges.some((each) => each.from === from && each.to === to)) return;
@@ -309,7 +311,7 @@ class HistoryModel {
 
   // ---- Faults ----
 
-  /** A write that its own replica forgets, while a message or a hint still has it: what closed epochs must not hide. */
+  /** Makes a replica lose its own write while a message or a hint still carries it. Compaction must not hide such a write. */
   #forgetOwnWrite(node: Node): void {
     const survives = this.#random.pick(['message', 'hint'] as const);
     this.#only = survives;
@@ -322,12 +324,12 @@ class HistoryModel {
   #loseDisk(node: Node): void {
     if (this.#forgetter !== undefined && this.#forgetter !== node.index) return;
     this.#forgetter = node.index;
-    // What it alone had, another one may have got just now.
+    // A peer may have just received writes that only this node had.
     if (this.#random.percent(50)) this.#replicas.exchange(node, this.#replica());
     this.#replicas.loseDisk(node, this.#random.percent(50));
   }
 
-  /** All compare with all. */
+  /** Runs anti-entropy between all pairs. */
   #level(): void {
     const { nodes } = this.#replicas;
     for (let round = 0; round < 3; round++) {
@@ -340,7 +342,7 @@ class HistoryModel {
     this.#forgetter = undefined;
   }
 
-  /** Faults end; what is on its way comes, and all become equal. */
+  /** Stops the faults, delivers everything in flight and syncs all replicas. */
   #end(): void {
     const replicas = this.#replicas;
     const { nodes, specification } = replicas;
@@ -352,12 +354,12 @@ class HistoryModel {
       const { bytes } = (nodes[replica] as Node).state;
       if (bytes === first.bytes) continue;
       if (bytes === undefined || first.bytes === undefined || !equalBytes(bytes, first.bytes))
-        replicas.report(`n0 and n${replica} stay different`);
+        replicas.report(`n0 and n${replica} do not converge`);
     }
     const lost = specification.lost(first.held);
     const reappeared = specification.reappeared(first.held);
     if (lost !== 0) replicas.report(`acknowledged writes ${setText(lost)} are lost`);
-    if (reappeared !== 0) replicas.report(`superseded writes ${setText(reappeared)} are back`);
+    if (reappeared !== 0) replicas.report(`superseded writes ${setText(reappeared)} reappeared`);
   }
 
   #replica(): Node {

@@ -1,7 +1,4 @@
-/**
- * The nodes of the model about closed epochs (history-model.ts): what each holds of the key, what it should hold, and which epochs it
- * closes.
- */
+/** The nodes of the compaction model (history-model.ts), with their actual and expected state. */
 
 import { crc32 } from 'node:zlib';
 import { equalBytes } from '../../src/core/bytes.ts';
@@ -15,16 +12,15 @@ import { CompleteHistory, type ToldStore } from '../../src/core/repair/complete-
 import type { HistoryRules } from './history-rules.ts';
 import { nothing, RecordSpecification, type SetState, setText } from './record-specification.ts';
 
-/** Within which a message arrives, or never. */
+/** A message arrives within this time or never. */
 export const graceMs = 500;
-/** The replicas of the key. */
 export const replicas: readonly number[] = [0, 1, 2];
-/** The node that keeps hints for them. */
+/** The node that keeps hints for the replicas. */
 export const fallbackNode = 3;
 
 export type Trace = (line: string) => void;
 
-/** A record as bytes say it, and what it should say. */
+/** An actual record and its expected contents. */
 export interface State extends SetState {
   readonly bytes: Uint8Array | undefined;
   readonly record: VersionedRecord | undefined;
@@ -41,14 +37,14 @@ export interface Node {
   replica: number;
   epoch: number;
   epochFloor: number;
-  /** In memory, and perhaps not on the disk yet. */
+  /** The in-memory state, which may not be on disk yet. */
   state: State;
   stored: State;
   hints: Hint[];
   history: CompleteHistory;
-  /** The last comparison with each peer, for the bugs that count it again. */
+  /** The last exchange with each peer, for the planted bugs that reuse it. */
   told: Map<string, ToldStore>;
-  /** A process: comparisons end with it. */
+  /** Identifies the current process. Exchanges don't survive a restart. */
   process: object;
 }
 
@@ -59,15 +55,15 @@ export class HistoryReplicas {
   /** The dot of each write. */
   readonly dots: Dot[] = [];
   nowMs = 1;
-  /** How often epochs were closed. */
+  /** The number of compactions. */
   closed = 0;
-  /** The first promise that was broken. */
+  /** The first violation. */
   violation: string | undefined;
   readonly #rules: HistoryRules;
   readonly #trace: Trace | undefined;
-  /** Where each write is that is not acknowledged yet. */
+  /** The nodes that hold each unacknowledged write. */
   readonly #copies = new Map<number, Set<number>>();
-  /** Stores that every member refuses for ever. */
+  /** Stores that every member rejects permanently. */
   readonly #lost: number[] = [];
   #ids = 10;
 
@@ -137,7 +133,7 @@ export class HistoryReplicas {
     this.tell(`n${node.index} receives ${setText(incoming.held)}, holds ${setText(sets.held)}`);
   }
 
-  /** Two nodes compare their records. The stand-in shares other keys with them, and none of this one. */
+  /** Syncs the records of two nodes. The fallback node shares only other keys with the replicas. */
   exchange(from: Node, to: Node): void {
     if (from.index === fallbackNode || to.index === fallbackNode) return;
     this.receive(from, to.state);
@@ -154,12 +150,12 @@ export class HistoryReplicas {
     }
   }
 
-  /** The write waits for its acknowledgement. */
+  /** Starts counting the copies of a write. */
   begin(write: number): void {
     this.#copies.set(write, new Set());
   }
 
-  /** Two homes have it on stable storage, or a hint for one of them is. */
+  /** Counts a copy on a replica's stable storage or in a hint for that replica. The second copy acknowledges the write. */
   acknowledge(write: number, at: number): void {
     const copies = this.#copies.get(write);
     if (copies === undefined || copies.add(at).size < 2) return;
@@ -169,7 +165,7 @@ export class HistoryReplicas {
 
   // ---- Epochs ----
 
-  /** The node goes on with what it knows of the others' histories. */
+  /** Advances the node's knowledge of its peers' histories. */
   advance(node: Node): void {
     const { countsOldExchanges, comparesOnce } = this.#rules;
     const before = node.history.step;
@@ -190,7 +186,7 @@ export class HistoryReplicas {
     });
   }
 
-  /** A comparison between the two has ended well. */
+  /** Records a successful exchange between two nodes. */
   compared(from: Node, to: Node, startedAtMs: number): void {
     const { waitsForHints, countsOldExchanges, comparesOnce } = this.#rules;
     const store = {
@@ -203,7 +199,7 @@ export class HistoryReplicas {
     if (countsOldExchanges || comparesOnce) from.told.set(peer, store);
   }
 
-  /** What a pass over the records does while nobody writes. */
+  /** Compacts the record, as the background pass does for keys without writes. */
   close(node: Node): void {
     const { record } = node.state;
     if (record !== undefined) this.store(node, this.closedRecord(node, record), node.state);
@@ -217,7 +213,7 @@ export class HistoryReplicas {
     const closed = this.#rules.close(record, completeTo);
     if (closed !== record) {
       this.closed++;
-      this.tell(`n${node.index} closes epochs: ${closed.clock.map(dotText).join(' ')}`);
+      this.tell(`n${node.index} compacts epochs: ${closed.clock.map(dotText).join(' ')}`);
     }
     return closed;
   }
@@ -229,13 +225,13 @@ export class HistoryReplicas {
   // ---- Faults ----
 
   endUncleanly(node: Node): void {
-    this.tell(`n${node.index} ends uncleanly, and holds ${setText(node.stored.held)}`);
+    this.tell(`n${node.index} crashes and holds ${setText(node.stored.held)}`);
     node.state = node.stored;
     node.epochFloor = node.epoch + 1;
     this.#restart(node);
   }
 
-  /** `isGivenUp`: another node takes its place, and not the same one. */
+  /** If `isGivenUp` is true, a different node replaces this one. */
   loseDisk(node: Node, isGivenUp: boolean): void {
     this.tell(`n${node.index} loses its disk`);
     if (isGivenUp) this.#lost.push(node.replica);
@@ -245,7 +241,7 @@ export class HistoryReplicas {
     node.state = absent;
     node.stored = absent;
     node.hints = [];
-    // Writes that wait for an acknowledgement have lost that copy.
+    // Unacknowledged writes lose their copy on this node.
     for (const copies of this.#copies.values()) copies.delete(node.index);
     this.#restart(node);
   }

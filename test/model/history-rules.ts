@@ -1,24 +1,24 @@
-/** The decisions about closed epochs, as the model calls them, and planted bugs: the same with one rule left out. */
+/** The compaction rules under test, and planted bugs that each omit one rule. */
 
 import { allWrites } from '../../src/core/causality/clocks.ts';
 import { type CompleteTo, closeEpochs, lastEpoch } from '../../src/core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 
 export interface HistoryRules {
-  /** Whether messages from before are waited for. */
+  /** Whether compaction waits for earlier messages. */
   readonly waitsForMessages: boolean;
-  /** Whether hints of other nodes are waited for. */
+  /** Whether compaction waits for other nodes' hints. */
   readonly waitsForHints: boolean;
   readonly waitsForOwnHints: boolean;
-  /** Whether a comparison counts that began earlier. */
+  /** Whether an exchange that started too early still counts. */
   readonly countsOldExchanges: boolean;
-  /** Whether one comparison with each peer does for both steps. */
+  /** Whether one exchange with each peer is enough for both steps. */
   readonly comparesOnce: boolean;
-  /** Whether all peers are compared with, or one does. */
+  /** Whether compaction needs an exchange with every peer instead of just one. */
   readonly comparesWithAll: boolean;
-  /** Whether epochs are noted before the wait, or after it. */
+  /** Whether epochs are recorded before the wait instead of after it. */
   readonly notesBefore: boolean;
-  /** Whether a store counts as lost while it may still write. */
+  /** Whether a store counts as lost while it can still write. */
   readonly losesTheLiving: boolean;
   readonly close: (record: VersionedRecord, completeTo: CompleteTo) => VersionedRecord;
 }
@@ -36,7 +36,7 @@ export const realRules: HistoryRules = {
 };
 
 export const plantedBugs: Readonly<Record<string, HistoryRules>> = {
-  /** Every epoch but the newest counts as known at once: what the clock itself seems to say. */
+  /** Immediately treats every epoch but the latest as complete, as the clock alone suggests. */
   'closed-at-once': { ...realRules, close: (record) => closeEpochs(record, () => lastEpoch - 1) },
   'messages-not-awaited': { ...realRules, waitsForMessages: false },
   'hints-not-awaited': { ...realRules, waitsForHints: false },
@@ -46,7 +46,7 @@ export const plantedBugs: Readonly<Record<string, HistoryRules>> = {
   'compared-with-one': { ...realRules, comparesWithAll: false },
   'epochs-noted-after-the-wait': { ...realRules, notesBefore: false },
   'living-store-lost': { ...realRules, losesTheLiving: true },
-  /** The newest epoch of a store is closed, too, while it may go on in it. */
+  /** Also compacts a store's latest epoch, which the store may still be using. */
   'newest-epoch-closed': {
     ...realRules,
     close: (record, completeTo) => {
@@ -56,7 +56,7 @@ export const plantedBugs: Readonly<Record<string, HistoryRules>> = {
       return closeEpochs({ ...closed, clock }, (replica) => (completeTo(replica) > 0 ? lastEpoch : 0));
     },
   },
-  /** Old entries are left out, and nothing says that their writes are known. */
+  /** Drops old entries without recording that their writes were seen. */
   'entries-dropped': {
     ...realRules,
     close: (record, completeTo) => {

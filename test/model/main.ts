@@ -1,8 +1,8 @@
 /**
- * `npm run model`: random runs of a model, on all the cores it is given. `--help` lists the flags.
+ * `npm run model` executes random runs of a model in parallel. `--help` lists the flags.
  *
- * Run number i has the seed `--seed` + i. The first run that breaks a promise ends it: its seed and trace are printed and
- * the exit code is 1. With `--bug` a planted bug replaces the rule it breaks, and not finding it is the failure.
+ * Run i uses the seed `--seed` + i. The first violation prints its seed and trace, and exits with code 1. With `--bug`, a planted
+ * bug replaces one rule, and the command fails if no run finds it.
  */
 
 import { parseArgs } from 'node:util';
@@ -14,7 +14,7 @@ interface Share {
   readonly model: string;
   readonly seed: number;
   readonly runs: number;
-  /** This worker takes every `jobs`-th run, so that the seeds are done in about their order. */
+  /** Each worker takes every `jobs`-th run, so that seeds are processed roughly in order. */
   readonly jobs: number;
   readonly first: number;
   readonly bug: string | undefined;
@@ -50,11 +50,11 @@ async function main(): Promise<number> {
   const { bug } = values;
   const model = models[values.model];
   if (model === undefined) {
-    console.error(`no model is called ${values.model}. There are: ${Object.keys(models).join(', ')}`);
+    console.error(`unknown model ${values.model}. Valid models: ${Object.keys(models).join(', ')}`);
     return 2;
   }
   if (bug !== undefined && !model.bugs.includes(bug)) {
-    console.error(`no planted bug is called ${bug}. There are:\n  ${model.bugs.join('\n  ')}`);
+    console.error(`unknown planted bug ${bug}. Valid bugs:\n  ${model.bugs.join('\n  ')}`);
     return 2;
   }
   const runs = wholeNumber('runs', values.runs ?? String(model.runs));
@@ -75,20 +75,20 @@ async function campaign(plan: Omit<Share, 'first'>): Promise<number> {
   if (failedRun === undefined) {
     const rate = Math.round(runs / seconds);
     console.log(
-      `${runs.toLocaleString('en')} runs in ${seconds.toFixed(1)} s (${rate.toLocaleString('en')} a second): no violation`,
+      `${runs.toLocaleString('en')} runs in ${seconds.toFixed(1)} s (${rate.toLocaleString('en')} per second): no violation`,
     );
     return bug === undefined ? 0 : 1;
   }
   const failedSeed = seed + failedRun;
-  console.log(`run ${failedRun + 1} breaks a promise. Seed ${failedSeed}:\n`);
+  console.log(`run ${failedRun + 1} violates a guarantee. Seed ${failedSeed}:\n`);
   modelOf(model).play(failedSeed, bug, (line) => console.log(`  ${line}`));
   const which = model === 'record' ? '' : ` --model ${model}`;
   const again = bug === undefined ? '' : ` --bug ${bug}`;
-  console.log(`\nAgain: npm run model --${which} --seed ${failedSeed} --runs 1${again}`);
+  console.log(`\nTo reproduce: npm run model --${which} --seed ${failedSeed} --runs 1${again}`);
   return bug === undefined ? 1 : 0;
 }
 
-/** The number of the first run that broke a promise. */
+/** Returns the number of the first run with a violation. */
 async function runAll(plan: Omit<Share, 'first'>): Promise<number | undefined> {
   const startedAt = performance.now();
   let done = 0;
@@ -142,7 +142,7 @@ function work({ model, seed, runs, jobs, first, bug }: Share, tell: (report: Rep
   tell({ kind: 'done' });
 }
 
-/** Of a name that was checked. */
+/** The name must already be validated. */
 function modelOf(name: string): Model {
   return models[name] as Model;
 }
@@ -152,16 +152,16 @@ function help(): string {
     ([name, { about, runs, bugs }]) =>
       `${name}: ${about}; ${runs.toLocaleString('en')} runs\n  bugs: ${bugs.join('\n        ')}`,
   );
-  return `Plays random runs of a model until one breaks a promise.
+  return `Executes random runs of a model until one violates a guarantee.
 
 npm run model -- [flags]
-  --model NAME  record (default), history, growing or consensus
-  --runs N      how many runs
+  --model NAME  record (default), history, growing, consensus or watch
+  --runs N      the number of runs
   --seed N      the seed of the first run (default 1)
-  --jobs N      how many cores (default 2)
-  --bug NAME    leaves out one rule; then it is a failure if no run breaks a promise
-  --trace       plays only the run of --seed, and prints what happens in it
-  --measure     tells how many runs it takes to find each bug, or the one of --bug; uses one core
+  --jobs N      the number of cores to use (default 2)
+  --bug NAME    plants a bug, and fails if no run finds it
+  --trace       executes only the run of --seed, and prints its events
+  --measure     reports how many runs it takes to find each bug (or only --bug), on one core
 
 ${lines.join('\n\n')}`;
 }
@@ -169,7 +169,7 @@ ${lines.join('\n\n')}`;
 function wholeNumber(name: string, text: string): number {
   const value = Number(text);
   if (!Number.isSafeInteger(value) || value < 1) {
-    console.error(`--${name} takes a whole number from 1, not ${text}`);
+    console.error(`--${name} must be a positive integer, got ${text}`);
     process.exit(2);
   }
   return value;

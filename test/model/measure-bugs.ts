@@ -1,14 +1,14 @@
-/** Tells how many random runs it takes to find each planted bug. */
+/** Measures how many random runs it takes to find each planted bug. */
 
 import type { Model } from './models.ts';
 
-/** Enough to tell a bug that is found often from one that was found by luck. */
+/** Enough to distinguish a reliable detection from a lucky one. */
 const findingsWanted = 5;
 
-/** Prints a row of a Markdown table for each bug. Returns whether all were found. */
+/** Prints a Markdown table row for each bug. Returns true if all bugs were found. */
 export function measureBugs({ play }: Model, bugs: readonly string[], seed: number, runs: number): boolean {
   let isAllFound = true;
-  console.log(`| planted bug | runs until it was found ${findingsWanted} times | first | seen as |`);
+  console.log(`| Planted bug | Runs to find it ${findingsWanted} times | First found in run | Symptom |`);
   console.log('|---|---:|---:|---|');
   for (const bug of bugs) {
     const kinds = new Set<string>();

@@ -1,4 +1,4 @@
-/** The models that `npm run model` can play. */
+/** The models available to `npm run model`. */
 
 import { type ConsensusBug, consensusBugs } from './consensus/consensus-bugs.ts';
 import { runConsensusModel } from './consensus/consensus-model.ts';
@@ -13,16 +13,16 @@ import { runWatchModel } from './watch/watch-model.ts';
 
 export interface Model {
   readonly about: string;
-  /** How many runs are played unless `--runs` says otherwise. */
+  /** The default for `--runs`. */
   readonly runs: number;
   readonly bugs: readonly string[];
-  /** Plays one run, wholly determined by its seed. Returns the promise that it breaks. */
+  /** Executes one run, which the seed fully determines. Returns the violation, if any. */
   readonly play: (seed: number, bug?: string, trace?: (line: string) => void) => string | undefined;
 }
 
 export const models: Readonly<Record<string, Model>> = {
   record: {
-    about: 'one key on several replicas, through the decisions of the store',
+    about: 'replication of one key, using the real write and merge logic',
     runs: 1_000_000,
     bugs: Object.keys(plantedBugs),
     play: (seed, bug, trace) => {
@@ -31,7 +31,7 @@ export const models: Readonly<Record<string, Model>> = {
     },
   },
   history: {
-    about: 'one key whose replicas end uncleanly and lose their disks, while its clock is kept short',
+    about: 'vector clock compaction while replicas crash and lose their disks',
     runs: 100_000,
     bugs: Object.keys(historyBugs),
     play: (seed, bug, trace) => {
@@ -40,7 +40,7 @@ export const models: Readonly<Record<string, Model>> = {
     },
   },
   growing: {
-    about: 'a cluster that changes its members while clients use it',
+    about: 'membership changes under client traffic',
     runs: 60_000,
     bugs: Object.keys(growingBugs),
     play: (seed, bug, trace) => {
@@ -50,7 +50,7 @@ export const models: Readonly<Record<string, Model>> = {
     },
   },
   consensus: {
-    about: 'one linearizable key, through the decisions of its leaders and owners',
+    about: 'one linearizable key, using the real leader and acceptor logic',
     runs: 1_000_000,
     bugs: Object.keys(consensusBugs),
     play: (seed, bug, trace) => {
@@ -60,7 +60,7 @@ export const models: Readonly<Record<string, Model>> = {
     },
   },
   watch: {
-    about: 'watchers that follow the homes of a few partitions, through the rules of the store for watches',
+    about: 'watches on a few partitions, using the real watch logic',
     runs: 20_000,
     bugs: Object.keys(watchBugs),
     play: (seed, bug, trace) => runWatchModel(seed, bug as WatchBug | undefined, trace).violation,

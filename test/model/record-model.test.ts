@@ -4,7 +4,7 @@ import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
 
 const runs = 2_500;
 
-test(`${runs} random runs keep every promise`, () => {
+test(`${runs} random runs keep every guarantee`, () => {
   for (let seed = 1; seed <= runs; seed++) {
     const violation = runRecordModel(seed, realRules);
     if (violation !== undefined) {
@@ -15,7 +15,7 @@ test(`${runs} random runs keep every promise`, () => {
   }
 });
 
-test('a run is wholly determined by its seed', () => {
+test('the seed fully determines a run', () => {
   const traceOf = (seed: number): string[] => {
     const trace: string[] = [];
     runRecordModel(seed, realRules, (line) => trace.push(line));
@@ -25,17 +25,17 @@ test('a run is wholly determined by its seed', () => {
   expect(traceOf(1)).not.toEqual(traceOf(2));
 });
 
-test.for(Object.entries(plantedBugs))('%s is found', ([name, rules]) => {
+test.for(Object.entries(plantedBugs))('finds %s', ([name, rules]) => {
   const first = firstFound(rules, () => true);
-  // And by what a client could see, not only by comparing records with sets.
+  // The bug must also cause a violation that a client could observe, not just a mismatch with the explicit sets.
   const promise = firstFound(
     rules,
     (violation) => violation.kind !== 'record differs from the explicit sets',
   );
   expect(first, `${name} was not found in ${runs} runs`).toBeDefined();
-  expect(promise, `${name} broke no promise in ${runs} runs`).toBeDefined();
+  expect(promise, `${name} violated no guarantee in ${runs} runs`).toBeDefined();
   console.log(
-    `${name}: found in run ${first?.run}; by a promise in run ${promise?.run}: ${promise?.violation.kind}`,
+    `${name}: found in run ${first?.run}; visible to clients in run ${promise?.run}: ${promise?.violation.kind}`,
   );
 });
 

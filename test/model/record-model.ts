@@ -1,13 +1,13 @@
 /**
- * Random runs of one key on three to five replicas, with the store's own decisions in the path and everything around them
- * going wrong: messages lost, repeated, late and out of order; retries through other replicas; contexts that are old; and
- * replicas that forget the key, or fall back to an older state of it, while their epoch lease stays.
+ * A randomized model of one key on three to five replicas that runs Kindred's own decision logic. Messages are lost, duplicated,
+ * delayed and reordered. Clients retry through other replicas and send stale contexts. Replicas lose the key or roll back to an
+ * older state while they keep their epoch lease.
  *
- * Replicas also forget what they remember of requests, as a restart makes them. In some runs none does, and then no reader may be
- * shown a request that has been replaced. In others one replica is a node of release 0.1, which keeps other rules.
+ * Restarts also clear a replica's memory of requests. In runs without restarts, a read must never return a request that was
+ * replaced. In some runs, one replica follows the rules of release 0.1.
  *
- * The assumption (without which no store of N copies keeps anything): an acknowledged write is on at least two replicas,
- * and between two full exchanges at most one replica forgets.
+ * Assumptions, which any replicated store needs: an acknowledged write is on at least two replicas, and at most one replica loses
+ * data between two full exchanges.
  */
 
 import { crc32 } from 'node:zlib';
@@ -46,7 +46,6 @@ import {
 } from './record-specification.ts';
 import { releasedRules } from './released-rules.ts';
 
-/** What a run broke, and where. */
 export interface Violation {
   readonly kind:
     | 'acknowledged write lost'
@@ -63,7 +62,7 @@ export interface Violation {
 
 export type Trace = (line: string) => void;
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runRecordModel(seed: number, rules: RecordRules, trace?: Trace): Violation | undefined {
   const run = new RecordRun(seed, rules, trace);
   try {
@@ -76,7 +75,7 @@ export function runRecordModel(seed: number, rules: RecordRules, trace?: Trace):
   }
 }
 
-/** What a disk or a message holds: the bytes, what they decode to, and what they should say. */
+/** The contents of a disk or a message: the bytes, the decoded record and the expected sets. */
 class State implements SetState {
   readonly bytes: Uint8Array | undefined;
   readonly seen: number;
@@ -89,7 +88,7 @@ class State implements SetState {
     this.held = sets.held;
   }
 
-  /** Always from the bytes, never what was encoded into them. Once: nobody changes either. */
+  /** Always decoded from the bytes, never taken from the encoder's input. The result is cached because both are immutable. */
   get record(): VersionedRecord | undefined {
     if (this.#record === undefined && this.bytes !== undefined)
       this.#record = decodeRecord(this.bytes, crc32);
@@ -99,7 +98,7 @@ class State implements SetState {
 
 interface Replica {
   readonly index: number;
-  /** Those of release 0.1 until the node is upgraded, with the records that it has on its disk. */
+  /** The rules of release 0.1 until the node is upgraded. The upgrade keeps its records. */
   rules: RecordRules;
   requests: RequestMemory;
   /** The writes in `requests`, as a set. */
@@ -108,7 +107,7 @@ interface Replica {
   readonly clock: HybridClock;
   readonly skewMicros: number;
   state: State;
-  /** An older state, to fall back to. */
+  /** An older state to roll back to. */
   older: State;
   epoch: number;
   epochFloor: number;
@@ -117,11 +116,11 @@ interface Replica {
 interface Message {
   readonly to: Replica;
   readonly state: State;
-  /** The broadcast whose acknowledgement it asks for. */
+  /** The broadcast that this message can acknowledge. */
   readonly broadcast: Broadcast | undefined;
 }
 
-/** One attempt of one write to reach its level. */
+/** One attempt to replicate a write at its consistency level. */
 interface Broadcast {
   readonly write: number;
   acknowledgements: number;
@@ -131,7 +130,7 @@ interface Broadcast {
 interface Request {
   readonly number: number;
   readonly intent: WriteIntent;
-  /** What the client had seen. `undefined`: it has no context, and an overwrite supersedes what the replica holds. */
+  /** The writes that the client had seen. `undefined` means no context, so an overwrite supersedes whatever the replica holds. */
   readonly past: number | undefined;
 }
 
@@ -143,7 +142,7 @@ interface Reader {
 const empty = new State(undefined, nothing);
 const binding = new Uint8Array(8);
 const recordKey = new Uint8Array(1);
-/** Not in the order of the replicas, and over the whole range of 53 bits. */
+/** Deliberately unsorted, and spread over the full 53-bit range. */
 const replicaIds: readonly ReplicaId[] = [
   0x0e_0000_0001, 0x1f_ffff_ffff_ffff, 0x01, 0x0a_bcde_f012, 0x10_0000_0000_0000, 0x0b_0000_0001,
 ].map(replicaId);
@@ -151,7 +150,7 @@ const bodies: readonly Uint8Array[] = Array.from({ length: writesMax + 1 }, (_, 
 const requestIds: readonly Uint8Array[] = Array.from({ length: writesMax + 1 }, (_, i) =>
   new Uint8Array(16).fill(i),
 );
-/** Full exchanges after which all replicas must be equal: one to spread, one for new epochs, one to find silence. */
+/** Replicas must converge within this many full exchanges: one spreads writes, one spreads new epochs, and one finds no change. */
 const exchangesMax = 4;
 
 class RecordRun {
@@ -161,13 +160,13 @@ class RecordRun {
   readonly #policy: ConflictPolicy;
   readonly #specification: RecordSpecification;
   readonly #replicas: Replica[] = [];
-  /** Dots of the writes, in the order of the specification. */
+  /** The dot of each write, indexed as in the specification. */
   readonly #dots: Dot[] = [];
   readonly #replicasForget: boolean;
   readonly #hasOldNode: boolean;
-  /** Values under an id that another value has already: a mistake that a program may make. */
+  /** Whether clients reuse a request ID for a different value, as a buggy program might. */
   readonly #idsAreReused: boolean;
-  /** A node that is no replica, and writes for those that are down: it knows nothing of the key, and keeps nothing. */
+  /** A non-replica that accepts writes while the replicas are down. It has no record of the key and stores nothing. */
   readonly #fallbackNode: Replica | undefined;
   readonly #readers: Reader[] = [];
   readonly #requests: Request[] = [];
@@ -211,7 +210,7 @@ class RecordRun {
     if (this.#violation !== undefined) return this.#violation;
     for (const message of this.#flying) this.#deliver(message);
     this.#exchangeAll();
-    // Every message once more: some tell what a replica forgot since, and are news again.
+    // Redeliver every message. Some carry writes that a replica has since lost.
     if (this.#random.percent(25)) {
       for (const message of this.#delivered) this.#receive(message.to, message.state);
       this.#exchangeAll();
@@ -259,14 +258,14 @@ class RecordRun {
     this.#put(request, random.pick(this.#replicas), reader);
   }
 
-  /** Two deletions with one id are one request, whatever their program meant. */
+  /** Two deletions with the same ID are one request, regardless of the client's intent. */
   #idOf(request: number, value: Uint8Array | undefined): number {
     return this.#idsAreReused && value !== undefined ? request >> 1 : request;
   }
 
   #retry(): void {
     if (this.#requests.length === 0 || this.#specification.writes.length >= writesMax) return;
-    // Mostly a recent one.
+    // Prefer recent requests.
     const back = Math.min(this.#random.below(3), this.#requests.length - 1);
     const request = this.#requests[this.#requests.length - 1 - back] as Request;
     if (request.intent.requestId !== undefined)
@@ -288,9 +287,9 @@ class RecordRun {
     if (decision.kind === 'refused') {
       const isReused = decision.why === 'request-id-reused' && this.#idsAreReused;
       if (isReused) return;
-      if (decision.why !== 'context-not-reached') throw new Error(`refused: ${decision.why}`);
+      if (decision.why !== 'context-not-reached') throw new Error(`rejected: ${decision.why}`);
       this.#trace?.(
-        `put #${request.number} at r${replica.index}: refused, it has not received what its writer has seen`,
+        `put #${request.number} at r${replica.index}: rejected because the replica is behind the context`,
       );
       return;
     }
@@ -305,7 +304,7 @@ class RecordRun {
       if (this.#specification.heldOfRequest(state, request.number) !== undefined) {
         this.#report(
           'record differs from the explicit sets',
-          `write ${write} repeats a request that r${replica.index} holds`,
+          `write ${write} duplicates a request that r${replica.index} holds`,
         );
       }
       const version = record.versions.find((candidate) => sameDot(candidate.dot, dot));
@@ -342,7 +341,7 @@ class RecordRun {
     const outgoing = sent === record ? next : new State(encodeRecord(sent, crc32), next);
     for (const to of this.#replicas) if (to !== replica) this.#send({ to, state: outgoing, broadcast });
     if (reader !== undefined && this.#random.percent(60)) {
-      // What the writer had seen and its own write. Not the siblings that it never read.
+      // The context covers what the writer had seen and its own write, but not siblings that it never read.
       reader.token = encodeContext(decision.context, binding, crc32);
       reader.past = (this.#specification.writes[write] as SpecifiedWrite).past | (1 << write);
     }
@@ -352,7 +351,7 @@ class RecordRun {
     const dice = this.#random.below(100);
     if (dice < 20) return; // lost
     if (dice < 55) this.#deliver(message);
-    // The rest are late, and of those at once some come again.
+    // The remaining messages are delayed, and some of the delivered ones are duplicated.
     if (dice >= 48) this.#flying.push(message);
   }
 
@@ -372,7 +371,7 @@ class RecordRun {
     this.#receive(to, message.state);
     this.#delivered.push(message);
     if (broadcast === undefined) return;
-    if (!broadcast.isOpen || this.#random.percent(10)) return; // the answer is late, or lost
+    if (!broadcast.isOpen || this.#random.percent(10)) return; // the response is late or lost
     broadcast.acknowledgements |= 1 << to.index;
     if (popCount(broadcast.acknowledgements) < this.#acknowledgementsNeeded) return;
     broadcast.isOpen = false;
@@ -405,7 +404,7 @@ class RecordRun {
   #store(replica: Replica, next: State, record: VersionedRecord): void {
     if (this.#random.percent(25)) replica.older = replica.state;
     replica.state = next;
-    // Kept until nothing worse is found: what a client can see is told first.
+    // Reported only if nothing worse is found, because client-visible violations take priority.
     let held = 0;
     for (const version of record.versions) held |= 1 << this.#writeOf(version.dot);
     if (held !== next.held) {
@@ -474,20 +473,20 @@ class RecordRun {
       replica.state = empty;
       this.#trace?.(`r${replica.index} forgets the key`);
     } else {
-      // An unclean stop with buffered writes: the store knows that it happened, and closes its epochs.
+      // Simulates a crash that loses buffered writes. The store detects the crash and ends its epochs.
       replica.state = replica.older;
       replica.epochFloor = replica.epoch + 1;
-      this.#trace?.(`r${replica.index} falls back to ${setText(replica.state.held)}`);
+      this.#trace?.(`r${replica.index} rolls back to ${setText(replica.state.held)}`);
     }
     replica.older = empty;
   }
 
-  /** Every replica gets what every other one holds, until nothing changes. */
+  /** Runs full exchanges until no replica changes. */
   #exchangeAll(): void {
-    // Who waits for an acknowledgement across a full exchange has given up: copies on both sides of it do not add up.
+    // Writes still waiting for acknowledgment time out here. Copies from before and after a full exchange don't add up.
     for (const broadcast of this.#broadcasts) broadcast.isOpen = false;
     this.#forgetter = undefined;
-    this.#trace?.('all exchange all');
+    this.#trace?.('full exchange');
     for (let round = 1; this.#exchangeOnce(); round++) {
       if (round === exchangesMax) {
         this.#report('replicas do not converge', `after ${exchangesMax} full exchanges`);
@@ -497,7 +496,7 @@ class RecordRun {
     this.#checkConverged();
   }
 
-  /** All to one, one to all. */
+  /** Merges all replicas into one, then sends the result back to all. */
   #exchangeOnce(): boolean {
     const hub = this.#random.pick(this.#replicas);
     let isChanged = false;
@@ -509,7 +508,7 @@ class RecordRun {
   #transfer(from: Replica, to: Replica): boolean {
     const { state } = from;
     if (from === to || state.bytes === undefined) return false;
-    // What repair does: equal digests end it.
+    // As in anti-entropy, equal digests mean that there is nothing to repair.
     if (to.state.bytes !== undefined && equalBytes(to.state.bytes, state.bytes)) return false;
     return this.#receive(to, state);
   }
@@ -525,7 +524,7 @@ class RecordRun {
     const { record } = (this.#replicas[0] as Replica).state;
     let held = 0;
     for (const version of record?.versions ?? []) held |= 1 << this.#writeOf(version.dot);
-    // What readers are shown: each request once.
+    // Readers must see each request only once.
     let shown = 0;
     for (const version of record === undefined ? [] : this.#rules.shown(record))
       shown |= 1 << this.#writeOf(version.dot);
@@ -536,7 +535,7 @@ class RecordRun {
     const where = `all replicas hold ${setText(held)}`;
     if (lost !== 0) this.#report('acknowledged write lost', `${setText(lost)}; ${where}`);
     if (reappeared !== 0) this.#report('superseded write reappeared', `${setText(reappeared)}; ${where}`);
-    // What replaced a request may have been lost with its messages, where it was written by a stand-in.
+    // A write that replaced a request may have been lost in transit if a fallback node created it.
     const mayShow = this.#replicasForget || this.#hasOldNode || this.#fallbackNode !== undefined;
     const replaced = mayShow ? 0 : specification.replaced(shown);
     if (replaced !== 0) this.#report('replaced request shown', `${setText(replaced)}; ${where}`);
@@ -544,30 +543,33 @@ class RecordRun {
     if (this.#mismatch !== undefined) this.#report('record differs from the explicit sets', this.#mismatch);
   }
 
-  /** What was ever delivered, again: it is all known now, and changes nothing. */
+  /** Redelivers every message and checks that no replica changes. */
   #checkStaysEqual(): void {
     if (this.#violation !== undefined) return;
     for (const message of this.#delivered) {
       if (this.#receive(message.to, message.state)) {
-        this.#report('replicas do not stay equal', `r${message.to.index} changed by a repeated message`);
+        this.#report('replicas do not stay equal', `r${message.to.index} was changed by a duplicate message`);
       }
     }
     if (this.#exchangeOnce())
-      this.#report('replicas do not stay equal', 'an exchange between equals changed one');
+      this.#report(
+        'replicas do not stay equal',
+        'an exchange between identical replicas changed one of them',
+      );
   }
 
   #specified(replica: Replica): SpecifiedReplica {
     return { remembered: replica.remembered, isOld: replica.rules === releasedRules };
   }
 
-  /** The writes that a context covers. `undefined`: an overwrite, which has seen what the replica has. */
+  /** Returns the writes that a context covers, or `undefined` for an overwrite, which covers whatever the replica holds. */
   #namedBy(causality: Causality): number | undefined {
     if (causality.kind === 'blind') return causality.mode === 'overwrite' ? undefined : 0;
     const { clock, dots } = causality.context;
     return dots.reduce((named, single) => named | (1 << this.#writeOf(single)), this.#coveredBy(clock));
   }
 
-  /** The writes that the clock covers. */
+  /** Returns the writes that the clock covers. */
   #coveredBy(clock: VectorClock): number {
     let covered = 0;
     for (let write = 0; write < this.#dots.length; write++) {
@@ -590,7 +592,7 @@ class RecordRun {
     return write;
   }
 
-  /** A number for what a writer had seen. */
+  /** Returns a number that identifies what a writer had seen. */
   #sightOf(clock: VectorClock): number {
     const text = clock.map(dotText).join(' ');
     const known = this.#sights.indexOf(text);
@@ -609,7 +611,7 @@ class RecordRun {
 
   #newReplica(index: number, isOld: boolean): Replica {
     const random = this.#random;
-    // Up to 15 s apart: further than a clock adopts.
+    // Up to 15 s of skew, which is more than a hybrid clock adopts from a peer.
     const skewMicros = random.percent(50) ? 0 : random.below(15_000_000);
     const replica: Replica = {
       index,

@@ -1,6 +1,6 @@
 /**
- * The decisions under test, as the model calls them, and the planted bugs: the same decisions with one rule broken. A
- * checker that has never caught anything proves nothing, so every bug here must be found.
+ * The record rules under test, and planted bugs that each break one rule. The model must find every bug here, which shows that it
+ * can catch real ones.
  */
 
 import {
@@ -44,13 +44,12 @@ export interface RecordRules {
     requests?: KeyRequests,
   ) => VersionedRecord;
   readonly merge: (a: VersionedRecord, b: VersionedRecord, policy: ConflictPolicy) => VersionedRecord;
-  /** What the coordinating replica sends after a write. */
+  /** Returns the record that the coordinating replica sends after a write. */
   readonly outgoing: (record: VersionedRecord, dot: Dot) => VersionedRecord;
-  /** What a reader is shown of a record. */
+  /** Returns the versions that a reader sees. */
   readonly shown: (record: VersionedRecord) => readonly Version[];
 }
 
-/** The rules of the store. */
 export const realRules: RecordRules = {
   decide: decideWrite,
   receive: receiveRecord,
@@ -61,16 +60,16 @@ export const realRules: RecordRules = {
 
 const noRequest = new Uint8Array(16);
 
-/** Each is `realRules` with one rule broken. The names are what `--bug` takes. */
+/** Each bug is `realRules` with one rule broken. The keys are the values of `--bug`. */
 export const plantedBugs: Readonly<Record<string, RecordRules>> = {
-  /** One actor per replica for ever: after forgetting, its counter starts again or goes on from hearsay. */
+  /** Each replica keeps one actor forever. After data loss, its counter restarts or continues from a peer's value. */
   'counters-continue-after-forgetting': withOwn((own) => ({
     replica: own.replica,
     epochFloor: 0,
     nextEpoch: () => 1,
   })),
 
-  /** The fix that riak had for two years: a replica that learns of its amnesia by replication keeps silent about it. */
+  /** Riak's partial fix for two years: a replica that discovers its data loss through replication opens no new epoch. */
   'epochs-only-when-coordinating': {
     ...realRules,
     receive: (local, incoming, policy, _own, requests) =>
@@ -79,7 +78,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
         : withoutReplaced(mergeRecords(local, incoming, policy), local, incoming, requests),
   },
 
-  /** Of the versions of one request each replica keeps the one it had. */
+  /** Each replica keeps whichever version of a request it had first. */
   'keep-first-of-a-request': withMerge((a, b, policy) => {
     const merged = mergeRecords(a, b, policy);
     const first = (version: Version): boolean => a.versions.some((held) => sameDot(held.dot, version.dot));
@@ -97,10 +96,10 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     return { clock: merged.clock, versions };
   }),
 
-  /** A reader is shown every attempt at a request. */
+  /** Readers see every attempt of a request. */
   'retries-shown-side-by-side': { ...realRules, shown: (record) => record.versions },
 
-  /** A replica remembers no requests: a retry that arrives after its twin was replaced stays beside what replaced it. */
+  /** Replicas don't remember requests, so a retry that arrives after its duplicate was replaced becomes a sibling. */
   'requests-not-remembered': {
     ...realRules,
     decide: (local, intent, rules) => decideWrite(local, intent, { ...rules, requests: undefined }),
@@ -108,8 +107,8 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
   },
 
   /**
-   * A record that lacks a twin is taken for one that has replaced it, although a node of release 0.1 has only kept the smaller one.
-   * Its copy may be the last.
+   * Treats a missing duplicate as replaced, although a release 0.1 node may have dropped it in favor of the smaller one. This can
+   * delete the last copy.
    */
   'collapsed-twin-taken-for-replaced': {
     ...realRules,
@@ -133,10 +132,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /**
-   * Retries collapse whatever they had seen: the rule as it was first written down. Two requests, both blind and both retried, can
-   * then drop each other's last copy.
-   */
+  /** Collapses retries regardless of what they had seen. Two retried blind writes can then drop each other's last copy. */
   'retries-collapse-across-pasts': withMerge((a, b, policy) => {
     const merged = mergeRecords(a, b, policy);
     const versions = merged.versions.filter(
@@ -148,7 +144,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     return { clock: merged.clock, versions };
   }),
 
-  /** A write sends its version and what that one had seen, instead of the record that it made. */
+  /** A write sends only its version and that version's past instead of the whole record. */
   'deltas-instead-of-records': {
     ...realRules,
     outgoing: (record, dot) => {
@@ -157,7 +153,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /** A write with a context adds a sibling like one without. */
+  /** A write with a context adds a sibling, as a blind write does. */
   'context-ignored': {
     ...realRules,
     decide: (local, intent, rules) => {
@@ -166,7 +162,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /** A write's answer covers the siblings that its writer never read. */
+  /** The context in a write's response covers siblings that the writer never read. */
   'answer-covers-the-whole-record': {
     ...realRules,
     decide: (local, intent, rules) => {
@@ -175,7 +171,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /** A replica writes although it has not received what its writer has seen, and forgets that it was seen. */
+  /** A replica accepts a write before it has received everything in the context, and forgets the missing dots. */
   'single-dots-not-awaited': {
     ...realRules,
     decide: (local, intent, rules) => {
@@ -192,10 +188,9 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /** The record that arrives last is the record. */
   'last-arrival-wins': { ...realRules, receive: (_local, incoming) => incoming },
 
-  /** A version that one side has superseded is taken from the other again. */
+  /** A merge restores versions that one side has superseded. */
   'merge-keeps-everything': withMerge((a, b, policy) => {
     if (policy === 'last-write-wins') return mergeRecords(a, b, policy);
     const versions = [...a.versions];
@@ -207,20 +202,20 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     return { clock: joinClocks(a.clock, b.clock), versions };
   }),
 
-  /** A dot leaves the process before it is on disk: after a crash the replica stands before it, and does not know. */
+  /** A dot is sent before it is persisted, so a crash rolls back the counter undetected. */
   'dot-sent-before-it-is-persisted': withOwn((own) => ({
     replica: own.replica,
     epochFloor: 0,
     nextEpoch: () => own.nextEpoch(),
   })),
 
-  /** A last-write-wins write takes its time from the wall, whatever it supersedes. */
+  /** A last-write-wins write uses the wall clock, even if the version it supersedes has a later timestamp. */
   'last-write-by-wall-clock': {
     ...realRules,
     decide: (local, intent, rules) => decideWrite(local, intent, { ...rules, tick: () => rules.nowMicros }),
   },
 
-  /** A version merged by its own clock instead of the record's: what was superseded long ago is forgotten. */
+  /** Merges by the versions' clocks instead of the record's, which forgets versions superseded long ago. */
   'merge-by-version-clocks': withMerge((a, b, policy) => {
     if (policy === 'last-write-wins') return mergeRecords(a, b, policy);
     const all = mergeRecords(
@@ -247,7 +242,7 @@ function withOwn(change: (own: OwnReplica) => OwnReplica): RecordRules {
   };
 }
 
-/** Replaces `mergeRecords` where replicas receive and where coordinators merge, and leaves the epochs as they are. */
+/** Replaces `mergeRecords` on replicas and coordinators, without changing how epochs are handled. */
 function withMerge(merge: RecordRules['merge']): RecordRules {
   return {
     ...realRules,

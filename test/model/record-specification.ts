@@ -1,14 +1,14 @@
 /**
- * What must be true of one key, in explicit sets of writes: no clock, no counter, no dot arithmetic. Every write that was
- * ever decided is one bit of a 31-bit set, so a run has at most 31 of them.
+ * The specification of one key in terms of explicit sets of writes, without clocks, counters or dots. Each write is one bit of a
+ * 31-bit set, which limits the number of writes in a run.
  *
- * A state is the set of writes it has seen and the set it holds. `seen` holds exactly those writes whose effect is in it,
- * which is what vector clocks are meant to say in fewer bytes.
+ * A state consists of the writes that it has seen and the writes that it holds. `seen` contains exactly the writes whose effect the
+ * state includes. A vector clock encodes the same set in fewer bytes.
  */
 
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
 
-/** Most writes of one run. */
+/** The maximum number of writes in a run. */
 export const writesMax = 30;
 
 export interface SetState {
@@ -21,30 +21,30 @@ export const nothing: SetState = { seen: 0, held: 0 };
 export interface SpecifiedWrite {
   /** Writes with the same number are retries of one request. */
   readonly request: number;
-  /** The writes that its writer had seen: what it supersedes. */
+  /** The writes that the writer had seen, which this write supersedes. */
   readonly past: number;
-  /** What its context says of `past`: of an actor's single dots the latest. */
+  /** The part of `past` that the context covers. It includes only the latest single dot of each actor. */
   readonly named: number;
-  /** What its version says of `past`: without the single dots of its context. */
+  /** The part of `past` that the version records. It excludes the context's single dots. */
   readonly recorded: number;
-  /** Writes of one request with the same number had seen the same: they are twins. */
+  /** Identifies what the writer had seen. Writes with the same `request` and `sight` are duplicates. */
   readonly sight: number;
-  /** Order among all writes of one key. Written-at comes before it where the last write wins. */
+  /** The total order of the key's writes. Under last-write-wins, the timestamp takes precedence. */
   readonly order: readonly [replica: number, epoch: number, counter: number];
   readonly writtenAt: number;
 }
 
-/** What the replica that decides or merges knows beyond its record, and how. */
+/** The state of a writing or merging replica, apart from its record. */
 export interface SpecifiedReplica {
-  /** Writes that it has heard of since its process began. */
+  /** The writes that the replica has seen since its process started. */
   readonly remembered: number;
-  /** A node of release 0.1: keeps the smallest twin of a record, and remembers none. */
+  /** True for a release 0.1 node, which keeps only the smallest duplicate and remembers no requests. */
   readonly isOld: boolean;
 }
 
 export class RecordSpecification {
   readonly writes: SpecifiedWrite[] = [];
-  /** Writes whose client was told that they are done. */
+  /** The writes that were acknowledged to their clients. */
   acknowledged = 0;
   readonly #policy: ConflictPolicy;
   readonly #retriesOf: number[] = [];
@@ -53,7 +53,7 @@ export class RecordSpecification {
     this.#policy = policy;
   }
 
-  /** The state after a write that was decided on `local`. */
+  /** Returns the state after applying a write to `local`. */
   write(local: SetState, write: SpecifiedWrite, { remembered, isOld }: SpecifiedReplica): SetState {
     let superseded = write.past;
     for (const held of isOld ? [] : members(local.held)) {
@@ -66,7 +66,7 @@ export class RecordSpecification {
     return { seen: local.seen | write.past | bit, held: this.#settled(held, isOld) };
   }
 
-  /** `at`: the replica that merges. Without one nothing is remembered, and all versions are kept. */
+  /** `at` is the merging replica. Without it, the merge remembers no requests and keeps all versions. */
   merge(a: SetState, b: SetState, at?: SpecifiedReplica): SetState {
     const isOld = at?.isOld === true;
     const seen = a.seen | b.seen;
@@ -92,7 +92,7 @@ export class RecordSpecification {
     return kept === 0 ? this.#extreme(held, compareByOrder) : kept;
   }
 
-  /** The state has seen the write, and holds neither it nor a smaller twin. */
+  /** Returns true if the state has seen the write but holds neither the write nor a smaller duplicate. */
   #hasReplaced({ seen, held }: SetState, write: number): boolean {
     if (!(seen & (1 << write)) || held & (1 << write)) return false;
     const order = this.writes[write] as SpecifiedWrite;
@@ -101,7 +101,7 @@ export class RecordSpecification {
     );
   }
 
-  /** Other attempts at the write's request that had seen the same. */
+  /** Returns the other attempts of the same request that had seen the same writes. */
   #duplicatesOf(write: number, among: number): number {
     const { request, sight } = this.writes[write] as SpecifiedWrite;
     let duplicates = 0;
@@ -111,7 +111,7 @@ export class RecordSpecification {
     return duplicates;
   }
 
-  /** Writes among those shown whose request was replaced: somebody had seen one of their twins, and wrote another request. */
+  /** Returns the writes in `shown` that were replaced, meaning that a different request had seen the write or a duplicate. */
   replaced(shown: number): number {
     if (this.#policy === 'last-write-wins') return 0;
     let replaced = 0;
@@ -124,20 +124,20 @@ export class RecordSpecification {
     return replaced;
   }
 
-  /** The write of this request that the state holds, if any. */
+  /** Returns the state's write for this request, if any. */
   heldOfRequest(state: SetState, request: number): number | undefined {
     const both = state.held & (this.#retriesOf[request] ?? 0);
     return both === 0 ? undefined : 31 - Math.clz32(both & -both);
   }
 
-  /** Acknowledged requests that are gone from `held` although nothing that is there came after them. */
+  /** Returns the acknowledged writes that are missing from `held` although nothing in `held` superseded them. */
   lost(held: number): number {
     if (this.#policy === 'last-write-wins') {
-      // The promise is the maximum: what is held must come after every acknowledged write, or be it.
+      // The held write must be at least as recent as every acknowledged write.
       const last = this.#extreme(held, compareByTime);
       return this.#extreme(held | this.acknowledged, compareByTime) === last ? 0 : this.acknowledged & ~held;
     }
-    // Whole requests: of the retries of one request one survives, and all that any of them superseded is superseded.
+    // Work with whole requests: one attempt survives, and it supersedes everything that any attempt superseded.
     let alive = this.#wholeRequests(held);
     for (;;) {
       let covered = alive;
@@ -150,7 +150,7 @@ export class RecordSpecification {
     }
   }
 
-  /** Writes in `held` that an acknowledged write had seen, and so superseded. */
+  /** Returns the writes in `held` that an acknowledged write superseded. */
   reappeared(held: number): number {
     let superseded = 0;
     for (let i = 0; i < this.writes.length; i++) {
@@ -159,7 +159,7 @@ export class RecordSpecification {
     return held & superseded;
   }
 
-  /** Writes in `held` that are retries of another one in it. */
+  /** Returns the writes in `held` that are retries of another write in `held`. */
   duplicates(held: number): number {
     let extra = 0;
     for (const retries of this.#retriesOf) {
@@ -175,7 +175,10 @@ export class RecordSpecification {
     return whole;
   }
 
-  /** The last write where that wins. Else all, but for an old node: it keeps the smallest of twins. */
+  /**
+   * Returns only the last write under last-write-wins. Otherwise returns all writes, but an old node keeps only the smallest
+   * duplicate.
+   */
   #settled(held: number, isOld: boolean): number {
     if (this.#policy === 'last-write-wins') return this.#extreme(held, compareByTime);
     if (!isOld) return held;
@@ -229,7 +232,7 @@ function members(set: number): readonly number[] {
   return writes;
 }
 
-/** A set for people: the numbers of its writes. */
+/** Formats a set as a list of write numbers. */
 export function setText(set: number): string {
   return `{${members(set).join(' ')}}`;
 }

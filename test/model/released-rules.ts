@@ -1,7 +1,7 @@
 /**
- * The rules of release 0.1 for one key, as commit f6aae6c has them: a record keeps only the smallest of twins, and a write
- * supersedes only versions that its context covers. A node of that release may be in one cluster with nodes that remember
- * requests, so the model lets one take part. This file is a copy that does not change with the store.
+ * A frozen copy of the record rules of release 0.1 (commit f6aae6c). A record keeps only the smallest duplicate, and a write
+ * supersedes only the versions that its context covers. The model includes such a node because it can share a cluster with newer
+ * nodes that remember requests.
  */
 
 import { equalBytes } from '../../src/core/bytes.ts';
@@ -60,7 +60,7 @@ function mergeReleased(a: VersionedRecord, b: VersionedRecord, policy: ConflictP
   return { clock, versions: settled(versions, policy) };
 }
 
-/** Versions of `a` that `b` holds, too, or has not seen. */
+/** Returns the versions of `a` that `b` also holds or has not seen. */
 function survivorsOf(a: VersionedRecord, b: VersionedRecord): readonly Version[] {
   return a.versions.filter(({ dot }) => holds(b, dot) || !covers(b.clock, dot));
 }

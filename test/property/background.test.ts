@@ -13,7 +13,7 @@ const load: fc.Arbitrary<NodeLoad> = fc.record({
 });
 const idle: NodeLoad = { requestsInFlight: 0, requestsInFlightMax: 4_096, eventLoopDelayMs: 0, waiting: [] };
 
-test('a bucket that is asked before never gives more than its rate, its burst and one charge', () => {
+test('a token bucket that is checked before each charge grants at most its rate, its burst and one charge', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 1_000_000 }),
@@ -44,7 +44,7 @@ test('a bucket that is asked before never gives more than its rate, its burst an
   );
 });
 
-test('whoever waits as long as a bucket says finds it open, and not long before', () => {
+test('a token bucket opens after the wait that it reports, and not much earlier', () => {
   fc.assert(
     fc.property(
       fc.double({ min: 0.1, max: 1e9, noNaN: true }),
@@ -64,7 +64,7 @@ test('whoever waits as long as a bucket says finds it open, and not long before'
   );
 });
 
-test('a bucket that is asked whenever it is open gives its rate', () => {
+test('a token bucket that is charged whenever it is open delivers its full rate', () => {
   const bucket = new TokenBucket({ ratePerSecond: 1_000 }, 0);
   let given = 0;
   for (let nowMs = 0; nowMs < 10_000; nowMs++) {
@@ -77,7 +77,7 @@ test('a bucket that is asked whenever it is open gives its rate', () => {
   expect(given).toBeLessThan(10_120);
 });
 
-test('another rate holds from now on, and what is owed stays owed', () => {
+test('a rate change takes effect immediately and keeps the debt', () => {
   const bucket = new TokenBucket({ ratePerSecond: 100, burstSeconds: 1 }, 0);
   bucket.charge(300, 0);
   expect(bucket.waitMs(0)).toBe(2_000);
@@ -88,7 +88,7 @@ test('another rate holds from now on, and what is owed stays owed', () => {
   expect(bucket.waitMs(1_100)).toBe(100);
 });
 
-test('time that seems to go back gives nothing twice', () => {
+test('a clock that goes backward does not grant tokens twice', () => {
   const bucket = new TokenBucket({ ratePerSecond: 1_000, burstSeconds: 1 }, 5_000);
   bucket.charge(3_000, 5_000);
   expect(bucket.waitMs(6_000)).toBe(1_000);
@@ -96,7 +96,7 @@ test('time that seems to go back gives nothing twice', () => {
   expect(bucket.waitMs(6_000)).toBe(1_000);
 });
 
-test('shares keep to the floor, to the full rate, and to the order of urgency', () => {
+test('shares stay between the minimum and the full rate, in order of urgency', () => {
   fc.assert(
     fc.property(
       fc.double({ min: 0.001, max: 1, noNaN: true }),
@@ -137,7 +137,7 @@ test('more load never means a higher rate', () => {
   );
 });
 
-test('load counts at once, fades when it has gone, and leaves the full rate', () => {
+test('load throttles immediately, then decays until the full rate is restored', () => {
   fc.assert(
     fc.property(fc.array(load, { minLength: 1, maxLength: 20 }), (seen) => {
       const governor = new BackgroundGovernor({}, 0);
@@ -162,10 +162,10 @@ test('load counts at once, fades when it has gone, and leaves the full rate', ()
 
 test.each([
   ['an idle node', { ...idle }, 1, 1, 1],
-  ['a loop that is at full load', { ...idle, eventLoopDelayMs: 25 }, 0.05, 0.05, 0.05],
-  ['a quarter of the requests let in', { ...idle, requestsInFlight: 1_024 }, 0.05, 0.05, 0.05],
-  ['hints that wait for their turn', { ...idle, waiting: ['urgent'] as const }, 1, 0.81, 0.43],
-  ['half of full load', { ...idle, eventLoopDelayMs: 14 }, 0.842, 0.43, 0.05],
+  ['a fully loaded event loop', { ...idle, eventLoopDelayMs: 25 }, 0.05, 0.05, 0.05],
+  ['a quarter of the request limit in flight', { ...idle, requestsInFlight: 1_024 }, 0.05, 0.05, 0.05],
+  ['hints waiting in the queue', { ...idle, waiting: ['urgent'] as const }, 1, 0.81, 0.43],
+  ['half load', { ...idle, eventLoopDelayMs: 14 }, 0.842, 0.43, 0.05],
 ])('%s', (_name, seen, urgent, exchange, rebuild) => {
   const shares = new BackgroundGovernor({}, 0).observe(seen, 100);
   expect(shares.urgent).toBeCloseTo(urgent, 2);

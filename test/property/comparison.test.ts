@@ -1,4 +1,4 @@
-/** Walks and joins over random replicas, against a dumb twin that looks at every key. */
+/** Checks tree walks and listing joins over random replicas against a naive reference that examines every key. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -13,7 +13,7 @@ import {
 import { type TreeLevel, treeHashBytes } from '../../src/core/repair/merkle-tree.ts';
 import { digest64 } from '../../src/env/xxhash.ts';
 
-/** Leaf hashes of every partition, and the hashes above them: each of its children's bytes. */
+/** The leaf hashes of every partition, and the inner hashes computed from their children's bytes. */
 class Duplicate {
   readonly leaves: number[][];
   readonly #shape: TreeShape;
@@ -59,7 +59,7 @@ function range(from: number, to: number): number[] {
   return Array.from({ length: to - from }, (_, index) => from + index);
 }
 
-/** What a walk names, as `partition/leaf`, and how much it asked. */
+/** Returns the leaves that a walk reports, as `partition/leaf`, and how much it requested. */
 function walk(shape: TreeShape, own: Duplicate, theirs: Duplicate) {
   const exchange = new Exchange(shape);
   const named: string[] = [];
@@ -91,7 +91,7 @@ const shapes = fc.record({
   leaves: fc.integer({ min: 1, max: 8 }),
 });
 
-test('a walk names exactly the leaves that differ, each once and in order', () => {
+test('a walk reports exactly the leaves that differ, once each and in order', () => {
   fc.assert(
     fc.property(
       shapes,
@@ -111,7 +111,7 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
             .map((leaf) => `${partition}/${leaf}`),
         );
         const { named, queries } = walk(shape, own, theirs);
-        // Depth first: what the first 64 groups hold comes before the rest, so the order is that of partitions.
+        // The walk is depth-first (it finishes the first 64 groups before the rest), so leaves come in partition order.
         expect(named).toEqual(expected);
         if (expected.length === 0) expect(queries).toBe(1);
         else {
@@ -129,7 +129,7 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
   );
 });
 
-test('an answer of the wrong length ends the walk', () => {
+test('a response of the wrong length ends the walk', () => {
   const shape = { partitions: 10, groupSize: 4, leaves: 2 };
   for (const wrong of [0, 7, 9, 16]) {
     const exchange = new Exchange(shape);
@@ -140,11 +140,11 @@ test('an answer of the wrong length ends the walk', () => {
   exchange.next();
   exchange.told(new Uint8Array(8), new Uint8Array(8).fill(1));
   exchange.next();
-  // Three groups: the last one of two partitions.
+  // There are three groups, and the last has two partitions.
   expect(exchange.told(new Uint8Array(24), new Uint8Array(32))).toBe(false);
 });
 
-/** A listing in pages of `size`. */
+/** Returns one page of a listing. */
 function pageOf(all: readonly ListedKey[], after: Uint8Array | undefined, size: number): ListingPage {
   const rest = after === undefined ? all : all.filter(({ key }) => compareBytes(key, after) > 0);
   return { entries: rest.slice(0, size), more: rest.length > size };
@@ -156,13 +156,13 @@ const listing = fc
     Object.entries(digests)
       .map(([key, digest]) => ({
         key: Buffer.from(key),
-        // 0 is a damaged record.
+        // 0 represents a corrupt record.
         digest: digest === 0 ? new Uint8Array() : Uint8Array.of(digest),
       }))
       .sort((a, b) => compareBytes(a.key, b.key)),
   );
 
-test('a join of listings names exactly the keys that differ, whatever the pages', () => {
+test('joining listings reports exactly the keys that differ, for any page size', () => {
   fc.assert(
     fc.property(
       listing,
@@ -199,7 +199,7 @@ test('a join of listings names exactly the keys that differ, whatever the pages'
   );
 });
 
-test('a page that does not ascend, repeats a key, or promises more and holds nothing ends the join', () => {
+test('a join ends on a page that is unsorted, repeats a key, or is empty but claims to have more', () => {
   const entry = (name: string): ListedKey => ({ key: Buffer.from(name), digest: Uint8Array.of(1) });
   const bad: ListingPage[] = [
     { entries: [], more: true },
@@ -218,6 +218,6 @@ test('a page that does not ascend, repeats a key, or promises more and holds not
   difference.give('theirs', { entries: [entry('c')], more: false });
   expect(difference.next()).toEqual({ kind: 'differ', keys: [Buffer.from('b')] });
   expect(difference.next()).toEqual({ kind: 'page', side: 'own', after: Buffer.from('b') });
-  // It goes back behind where it was asked to go on.
+  // This page starts before the requested position.
   expect(difference.give('own', { entries: [entry('b')], more: false })).toBe(false);
 });

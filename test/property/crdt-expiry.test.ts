@@ -1,4 +1,4 @@
-/** Values that merge by themselves, where they expire, are touched, deleted and forgotten on some replicas: all end equal. */
+/** Checks that CRDTs converge when they expire, or are touched, deleted or collected on only some replicas. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -37,12 +37,12 @@ const step = fc.record({
   at: replica,
   from: replica,
   laterBy: fc.nat({ max: 40 }),
-  /** Absent: for ever. */
+  /** `undefined` means no expiration. */
   ttl: fc.option(fc.integer({ min: 1, max: 60 }), { nil: undefined }),
 });
 type Step = typeof step extends fc.Arbitrary<infer One> ? One : never;
 
-test('replicas that exchange what they hold end equal, whatever they have heard of before', () => {
+test('replicas converge after exchanging their records, regardless of their earlier history', () => {
   const check = (steps: readonly Step[]): void => {
     const replicas = play(steps);
     const exchange = (a: number, b: number): void => {

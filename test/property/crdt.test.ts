@@ -1,4 +1,6 @@
-/** The laws of src/core/crdt/data-type.ts for every data type, and each type against a set of operations that forgets nothing. */
+/**
+ * Checks the laws in src/core/crdt/data-type.ts for every CRDT, and compares each type with a reference that keeps all operations.
+ */
 
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -15,7 +17,7 @@ import {
   referenceValue,
 } from '../support/crdt-history.ts';
 
-/** Histories for each property of each type. */
+/** The number of histories for each property of each type. */
 const numRuns = Number(process.env['KINDRED_HISTORIES'] ?? 300);
 
 describe.each(Object.keys(dataTypes) as TypeName[])('%s', (type) => {
@@ -47,7 +49,7 @@ describe.each(Object.keys(dataTypes) as TypeName[])('%s', (type) => {
     fc.assert(fc.property(history, check), { numRuns });
   });
 
-  test('has the value that all operations together have', () => {
+  test('the value matches the result of applying all operations', () => {
     const check = ({ held }: CrdtHistory): void => {
       for (const { state, known } of held) {
         const values = valuesOf(state?.fields ?? []).map(({ value }) => value);
@@ -58,7 +60,7 @@ describe.each(Object.keys(dataTypes) as TypeName[])('%s', (type) => {
     fc.assert(fc.property(history, check), { numRuns });
   });
 
-  test('replicas that have heard of the same end with the same bytes, which say all of it', () => {
+  test('replicas that have seen the same operations encode to the same bytes, without losing state', () => {
     const check = ({ replicas: [a, b, c] }: CrdtHistory): void => {
       const left = mergeHoldings(mergeHoldings(a as Holding, b as Holding), c as Holding);
       const right = mergeHoldings(c as Holding, mergeHoldings(b as Holding, a as Holding));
@@ -72,7 +74,7 @@ describe.each(Object.keys(dataTypes) as TypeName[])('%s', (type) => {
     fc.assert(fc.property(history, check), { numRuns });
   });
 
-  test('what does not exist leaves nothing but the rows of counters', () => {
+  test('removed fields leave no state behind, except for counter rows', () => {
     const check = ({ held }: CrdtHistory): void => {
       for (const { state, clock } of held) {
         for (const { dots } of state?.fields ?? []) {

@@ -1,6 +1,6 @@
 /**
- * What comes out of one cluster and goes into another: the same siblings, and nothing that had been replaced, in whatever order exports of
- * different age are imported. Two broken ways to do it have to be found.
+ * Checks that importing exports of different ages, in any order, preserves siblings and never restores replaced values. The check
+ * must also catch two planted bugs.
  */
 
 import { crc32 } from 'node:zlib';
@@ -23,14 +23,14 @@ import { Value } from '../../src/gen/kindred/v1/types.ts';
 import { requestLimits } from '../support/grpc/request-limits.ts';
 import { anyHistory } from '../support/record-history.ts';
 
-/** What a quorum of the other cluster holds after an import. */
+/** Returns the record that a quorum of the target cluster holds after an import. */
 type ImportRule = (held: VersionedRecord | undefined, record: ExportedRecord) => VersionedRecord | undefined;
 
 const recordKey = recordKeyOf('carts', Uint8Array.of(1));
 
 const real: ImportRule = (held, exported) => {
   const decision = mergeImported(held, recordOfExport(exported, requestLimits), 'siblings');
-  if (decision.kind === 'differs') throw new Error('assertion failed: nobody has changed the export');
+  if (decision.kind === 'differs') throw new Error('assertion failed: the export was not modified');
   return decision.kind === 'merge' ? decision.record : held;
 };
 
@@ -51,7 +51,7 @@ const broken: Readonly<Record<string, ImportRule>> = {
     exported.versions.reduce((before, version) => real(before, { ...exported, versions: [version] }), held),
 };
 
-/** A history of a key, and the exports of it that are imported, in that order. */
+/** A key's history and a sequence of its exports to import. */
 const anyExports = anyHistory(false)
   .filter(({ policy, records }) => policy === 'siblings' && records.length > 2)
   .chain(({ records }) =>
@@ -83,10 +83,10 @@ function law(rule: ImportRule): fc.IProperty<unknown> {
       expect(rule(held, exported)).toBe(held);
     }
     if (held === undefined) return;
-    // Exported again, it is the same.
+    // Exporting again yields the same record.
     expect(encodeRecord(held, crc32)).toEqual(encodeRecord(all, crc32));
 
-    // A client of the other cluster resolves what it has read, and no import brings any of it back.
+    // Once a client of the target cluster resolves the siblings, no import restores them.
     const { clock } = contextOf(held);
     const dot = { replica: replicaId(99), epoch: 1, counter: 1 };
     const version = {
@@ -105,11 +105,11 @@ function law(rule: ImportRule): fc.IProperty<unknown> {
   });
 }
 
-test('siblings survive, and what was replaced does not return', () => {
+test('siblings survive, and replaced values do not reappear', () => {
   fc.assert(law(real), { numRuns: 500 });
 });
 
-test.each(Object.entries(broken))('%s is found', (_name, rule) => {
+test.each(Object.entries(broken))('finds %s', (_name, rule) => {
   const { failed, errorInstance } = fc.check(law(rule), { numRuns: 500 });
   expect([failed, (errorInstance as Error | null)?.name]).toEqual([true, 'AssertionError']);
 });

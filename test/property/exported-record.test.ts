@@ -1,4 +1,4 @@
-/** What is exported and imported again is the same record, byte for byte, whatever its history. */
+/** Checks that any record survives an export and an import byte for byte. */
 
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
@@ -17,7 +17,7 @@ import { anyHistory } from '../support/record-history.ts';
 
 const recordKey = recordKeyOf('carts', Uint8Array.of(0, 255));
 
-/** Its values as clients send them, and times that are none of 1970. */
+/** Gives the record values in the format that clients send, and realistic timestamps. */
 function stored(record: VersionedRecord): VersionedRecord {
   const versions = record.versions.map((version) => ({
     ...version,
@@ -36,7 +36,7 @@ function expectSame(record: VersionedRecord): void {
   expect(encodeRecord(imported, crc32)).toEqual(encodeRecord(record, crc32));
 }
 
-test('a record with siblings, deletions, expired values and closed epochs', () => {
+test('a record with siblings, deletions, expired values and compacted epochs', () => {
   fc.assert(
     fc.property(anyHistory(true), fc.nat(12), ({ records }, epoch) => {
       const record = stored(records.at(-1) as VersionedRecord);
@@ -48,15 +48,12 @@ test('a record with siblings, deletions, expired values and closed epochs', () =
   );
 });
 
-test.each(['count', 'countUp', 'atLeast', 'flag', 'set', 'onceSet'] as const)(
-  'a value that merges by itself: %s',
-  (type) => {
-    fc.assert(
-      fc.property(anyCrdtHistory(type), ({ replicas }) => {
-        for (const { clock, state } of replicas)
-          if (state !== undefined) expectSame({ clock, versions: [], state });
-      }),
-      { numRuns: 100 },
-    );
-  },
-);
+test.each(['count', 'countUp', 'atLeast', 'flag', 'set', 'onceSet'] as const)('a CRDT: %s', (type) => {
+  fc.assert(
+    fc.property(anyCrdtHistory(type), ({ replicas }) => {
+      for (const { clock, state } of replicas)
+        if (state !== undefined) expectSame({ clock, versions: [], state });
+    }),
+    { numRuns: 100 },
+  );
+});

@@ -1,4 +1,4 @@
-/** The laws at the head of src/core/membership/gossip-state.ts. */
+/** Checks the laws listed at the top of src/core/membership/gossip-state.ts. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -20,7 +20,7 @@ function state(self: string, generation = nowMicros): GossipState {
   return new GossipState({ self, members, generation });
 }
 
-/** One exchange as the shell runs it: digests, answer, deltas. Returns whether anything was new. */
+/** Runs one exchange as a node does: digests, response, deltas. Returns true if anything was new. */
 function exchange(a: GossipState, b: GossipState, bytesMax: number, from: number): boolean {
   const { deltas, wanted } = b.response(a.digests(bytesMax, from), bytesMax, from, nowMicros);
   const newToA = a.merge(deltas, nowMicros);
@@ -32,7 +32,7 @@ function known(state: GossipState): unknown {
   return members.map((node) => [state.digestOf(node), state.entriesOf(node)]);
 }
 
-/** What every member has written, at each of its versions: the twin that merging is held against. */
+/** The reference model, which records every member's entries at each of its versions. */
 class Truth {
   readonly states: Map<string, GossipState> = new Map(members.map((node) => [node, state(node)]));
   readonly written: Map<string, Map<string, { readonly value: string; readonly version: number }>[]> =
@@ -55,7 +55,7 @@ class Truth {
     this.states.set(node, state(node, generation + 1));
   }
 
-  /** No gaps, and nobody but a member writes its entries. */
+  /** Checks that there are no gaps and that only a member writes its own entries. */
   check(): void {
     for (const observer of this.states.values()) {
       for (const node of members) {
@@ -64,8 +64,8 @@ class Truth {
         const history = this.written.get(`${node} ${generation}`);
         expect(history?.[version]).toBeDefined();
         const got = new Map(observer.entriesOf(node).map((entry) => [entry.key, entry]));
-        // Everything that the member had last written at or below the version is there. Keys that it has written
-        // again since may still be missing: their newer entry comes.
+        // Every entry that the member last wrote at or below this version is present. Keys that it has rewritten since may be
+        // missing until their newer entry arrives.
         const newest = history?.at(-1) as Map<string, { readonly value: string; readonly version: number }>;
         for (const [key, entry] of newest)
           if (entry.version <= version) expect(got.get(key)).toEqual({ key, ...entry });
@@ -132,7 +132,7 @@ test('no gaps and no forged entries, in any order of writes, exchanges with full
   );
 });
 
-test('two nodes that exchange until nothing is new know the same, however little a message holds', () => {
+test('two nodes converge through repeated exchanges, however small the message limit is', () => {
   fc.assert(
     fc.property(
       fc.array(step, { maxLength: 60 }),
@@ -140,12 +140,12 @@ test('two nodes that exchange until nothing is new know the same, however little
       (steps, bytesMax) => {
         const truth = run(steps);
         const { states } = truth;
-        // Who has said nothing cannot be heard of.
+        // A member without entries can't be discovered.
         for (const node of ['a', 'b']) truth.write(node, 'zone', 'last');
         const a = states.get('a') as GossipState;
         const b = states.get('b') as GossipState;
         const random = new SeededRandom(steps.length);
-        // A member has its turn when the random numbers say so: quiet once is not yet the end.
+        // Members are picked at random, so one quiet exchange doesn't prove convergence.
         for (let quiet = 0, rounds = 0; quiet < 30; rounds++) {
           expect(rounds).toBeLessThan(1_000);
           quiet = exchange(a, b, bytesMax, random.below(1_000)) ? 0 : quiet + 1;
@@ -159,7 +159,7 @@ test('two nodes that exchange until nothing is new know the same, however little
   );
 });
 
-test('merging is the same whatever comes twice, late or in another order', () => {
+test('merging is unaffected by duplicate, late or reordered deltas', () => {
   fc.assert(
     fc.property(
       fc.array(step, { maxLength: 40 }),
@@ -179,7 +179,7 @@ test('merging is the same whatever comes twice, late or in another order', () =>
         for (const index of order) {
           const delta = whole[index % Math.max(1, whole.length)];
           if (delta === undefined) continue;
-          // A beginning of it, as from a full message.
+          // Take a prefix, as a full message would.
           const entries = delta.entries.slice(0, 1 + (index % delta.entries.length));
           often.merge([{ ...delta, entries }], nowMicros * 2);
         }
@@ -191,7 +191,7 @@ test('merging is the same whatever comes twice, late or in another order', () =>
   );
 });
 
-test('no answer is larger than it may be, and a cut one has a beginning of the news', () => {
+test('a response never exceeds the size limit, and a truncated one holds a prefix of the updates', () => {
   fc.assert(
     fc.property(
       fc.array(step, { maxLength: 60 }),
@@ -238,13 +238,13 @@ test('unknown members and generations from the far future are ignored, and count
   ]);
 });
 
-test('nobody else writes what a node says of itself: an earlier life that was ahead is outlived', () => {
+test('only a node writes its own entries, and it supersedes an earlier generation with a later timestamp', () => {
   const earlier = state('a', nowMicros + 5_000);
   earlier.set('zone', 'old');
   const b = state('b');
   exchange(earlier, b, roomy, 0);
   expect(b.get('a', 'zone')).toBe('old');
-  // The clock was set right in between.
+  // The clock was corrected between the two starts.
   const a = state('a', nowMicros);
   a.set('zone', 'new');
   exchange(a, b, roomy, 0);
@@ -261,7 +261,7 @@ test('nobody else writes what a node says of itself: an earlier life that was ah
   expect(a.get('a', 'zone')).toBe('new');
 });
 
-test('a delta out of order, or with more keys than a member may have, changes nothing', () => {
+test('ignores a delta that is out of order or has too many keys', () => {
   const a = state('a');
   const entry = (version: number): MemberDelta['entries'][number] => ({
     key: `k${version}`,

@@ -10,7 +10,7 @@ import { callHeaders, frame, preface } from '../support/grpc/raw-http2.ts';
 
 const name = fc.stringMatching(/^x-[a-z0-9_.-]{1,20}$/);
 const value = fc.stringMatching(/^[!-~]{1}[ -~]{0,60}[!-~]{1}$/);
-/** Names and values come again, so that the encoder finds them in its table. */
+/** Names and values repeat, so that the encoder uses its dynamic table. */
 const headers = fc
   .tuple(fc.array(name, { minLength: 1, maxLength: 12 }), fc.array(value, { minLength: 1, maxLength: 12 }))
   .chain(([names, values]) =>
@@ -20,7 +20,7 @@ const headers = fc
     }),
   );
 
-/** What Node's client (nghttp2) sends for these requests. */
+/** Returns the bytes that the Node.js client (nghttp2) sends for these requests. */
 async function sentByNode(requests: readonly Record<string, string>[]): Promise<Buffer> {
   const sent: Buffer[] = [];
   const wire = new Duplex({
@@ -32,7 +32,7 @@ async function sentByNode(requests: readonly Record<string, string>[]): Promise<
   });
   const session = connect('http://test', { createConnection: () => wire });
   session.on('error', () => {});
-  // SETTINGS of a server: nothing special.
+  // An empty SETTINGS frame from the server.
   wire.push(frame(frameTypes.settings, 0, 0, Buffer.alloc(0)));
   for (const fields of requests) {
     const stream = session.request({ ':method': 'POST', ':path': '/test', ...fields }, { endStream: true });
@@ -50,7 +50,7 @@ async function sentByNode(requests: readonly Record<string, string>[]): Promise<
   return Buffer.concat(sent);
 }
 
-test('what nghttp2 encodes is decoded, through all that happens to its table', async () => {
+test('decodes headers from nghttp2 as its dynamic table changes', async () => {
   await fc.assert(
     fc.asyncProperty(headers, fc.infiniteStream(fc.integer({ min: 1, max: 40 })), async (requests, cuts) => {
       const bytes = await sentByNode(requests);
@@ -66,7 +66,7 @@ test('what nghttp2 encodes is decoded, through all that happens to its table', a
           ),
         );
       });
-      // However the bytes are cut, the frames are the same.
+      // The frames are the same however the bytes are split.
       for (let at = 0; at < bytes.length; ) {
         const size = cuts.next().value as number;
         reader.read(bytes.subarray(at, at + size));
@@ -78,7 +78,7 @@ test('what nghttp2 encodes is decoded, through all that happens to its table', a
   );
 });
 
-test('what is encoded is decoded, bytes beyond ASCII included', () => {
+test('headers round-trip, including non-ASCII bytes', () => {
   const text = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
   fc.assert(
     fc.property(fc.array(fc.tuple(name, text), { maxLength: 40 }), (fields: Field[]) => {
@@ -89,10 +89,10 @@ test('what is encoded is decoded, bytes beyond ASCII included', () => {
   );
 });
 
-test('a head that is remembered is the head that would be decoded', () => {
+test('a cached header block matches a freshly decoded one', () => {
   const block = fc.oneof(
     fc.constantFrom('/a', '/b').map((path) => callHeaders(path)),
-    // Adds to the table, and refers to it.
+    // Adds to the dynamic table and references it.
     fc
       .constantFrom('c', 'd')
       .map((letter) => Buffer.from([0x83, 0x86, 0x84, 0x40, 1, 0x78, 1, letter.charCodeAt(0)])),
@@ -113,7 +113,7 @@ test('a head that is remembered is the head that would be decoded', () => {
   );
 });
 
-/** `undefined` where it throws: after that a connection is over. */
+/** Returns `undefined` if the action throws, which would close a connection. */
 function attempt<T>(action: () => T): T | undefined {
   try {
     return action();
@@ -122,7 +122,7 @@ function attempt<T>(action: () => T): T | undefined {
   }
 }
 
-test('bytes of any kind are frames, or end the connection', () => {
+test('arbitrary bytes either parse as frames or close the connection', () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 50 }), (chunks) => {
       const heads = new HeadReader(new HpackDecoder());
@@ -132,7 +132,7 @@ test('bytes of any kind are frames, or end the connection', () => {
       reader.read(preface);
       try {
         for (const chunk of chunks) {
-          // A length of two bytes at most, so that frames end.
+          // Keep the length small, so that frames are complete.
           const head = Buffer.from([0, 0, chunk.length, 1, 4, 0, 0, 0, 1]);
           reader.read(Buffer.concat([head, chunk]));
         }

@@ -1,11 +1,11 @@
-/** Scans over random replicas, page by page, against a dumb twin that looks at every key. */
+/** Checks paged scans over random replicas against a naive reference that examines every key. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { joinPages, type ListedPage, type ListedRecord } from '../../src/core/scan/joined-pages.ts';
 import { orderOf } from '../../src/core/scan/key-range.ts';
 
-/** What a replica holds: a key of one byte, and the digest of its record. Digests below 2 are of deletions. */
+/** Each replica maps one-byte keys to record digests. Digests below 2 are tombstones. */
 const replicas = fc.array(fc.dictionary(fc.nat(40).map(String), fc.nat(3), { maxKeys: 30 }), {
   minLength: 1,
   maxLength: 4,
@@ -24,7 +24,7 @@ function recordsOf(replica: Readonly<Record<string, number>>, order = ascending)
     .sort((a, b) => order(a.key, b.key));
 }
 
-/** A page leaves out what `isLeftOut` names, and has looked at it all the same. */
+/** Returns a page that omits the records matching `isLeftOut` but still counts them as scanned. */
 function pageOf(
   all: readonly ListedRecord[],
   after: Uint8Array | undefined,
@@ -38,7 +38,7 @@ function pageOf(
   return { records, through: seen.length < rest.length ? seen.at(-1)?.key : undefined };
 }
 
-test('pages of any length, joined, name every key once, in order, and say truly whether the replicas differ', () => {
+test('joining pages of any length yields every key once, in order, and reports whether the replicas differ', () => {
   fc.assert(
     fc.property(
       replicas,
@@ -71,7 +71,7 @@ test('pages of any length, joined, name every key once, in order, and say truly 
   );
 });
 
-/** The digests of one key on all replicas. */
+/** Returns the reference result for one key, given its digests on all replicas. */
 function duplicate(digests: readonly (number | undefined)[]): string {
   const held = digests.filter((digest) => digest !== undefined);
   if (held.length === digests.length && held.every((digest) => digest === held[0] && digest < 3))
@@ -79,7 +79,7 @@ function duplicate(digests: readonly (number | undefined)[]): string {
   return held.length === 1 && (held[0] as number) < 2 ? 'dead' : 'differ';
 }
 
-test('a page whose last records were left out still settles the keys that it has looked at', () => {
+test('a page whose last records were omitted still resolves the keys that it scanned', () => {
   const all = recordsOf({ 1: 2, 2: 0, 3: 0, 4: 2 });
   const page = pageOf(all, undefined, 3, (key) => key > 1);
   const { records, through } = joinPages(page, [page]);

@@ -1,4 +1,4 @@
-/** The published token vectors. They were computed with another implementation of xxh64 than the one used here. */
+/** Checks the published token vectors, which were computed with an independent implementation of xxh64. */
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
@@ -35,7 +35,7 @@ test('all keys of a published group have the published token', () => {
   }
 });
 
-test('a digest is the same 64 bits, most significant byte first, in an array of its own', () => {
+test('a digest holds the same 64 bits, big-endian, in its own array', () => {
   for (const { bucket, key, token } of golden.vectors) {
     const digest = digest64(recordKeyOf(bucket, Buffer.from(key, 'base64')));
     if (Buffer.from(digest).toString('hex') !== token) expect.fail(`${bucket} ${key}`);

@@ -1,11 +1,13 @@
-/** The law of src/core/cluster-map/paxos: whatever happens to messages, processes and disks, no two maps are ever decided under one number. */
+/**
+ * Checks that src/core/cluster-map/paxos never decides two maps with the same version, despite message, process and disk faults.
+ */
 
 import { expect, test } from 'vitest';
 import { VotingCluster, type VotingOptions } from '../support/clusters/voting-cluster.ts';
 
 const steps = 1_500;
 
-test('no two maps have one number', async () => {
+test('no two maps have the same version', async () => {
   let decided = 0;
   for (let seed = 1; seed <= 100; seed++) {
     const cluster = new VotingCluster(seed);
@@ -13,11 +15,11 @@ test('no two maps have one number', async () => {
     expect({ seed, violation: cluster.violation }).toEqual({ seed, violation: undefined });
     decided += cluster.decided;
   }
-  // Otherwise the runs say nothing.
+  // The runs prove nothing unless many maps are decided.
   expect(decided).toBeGreaterThan(300);
 });
 
-test('no two maps have one number, and in the end all have the same, however operators recover the cluster', async () => {
+test('no two maps have the same version, and all members converge, however operators recover the cluster', async () => {
   let recovered = 0;
   for (let seed = 1; seed <= 100; seed++) {
     const cluster = new VotingCluster(seed, { recovers: true });
@@ -36,11 +38,11 @@ test.each<VotingOptions>([
   { flaw: 'most-survivors-recover', recovers: true },
   { flaw: 'one-vote-at-a-time', recovers: true },
   { flaw: 'any-map-is-recovered', recovers: true },
-])('$flaw is found', async (options) => {
+])('finds $flaw', async (options) => {
   for (let seed = 1; seed <= 400; seed++) {
     const cluster = new VotingCluster(seed, options);
     await cluster.run(steps);
     if (cluster.violation !== undefined) return;
   }
-  expect.fail(`${options.flaw} is not found`);
+  expect.fail(`${options.flaw} was not found`);
 });

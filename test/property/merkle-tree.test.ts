@@ -1,4 +1,4 @@
-/** The laws at the head of `src/core/repair/merkle-tree.ts`, against a twin that hashes sets with bigints. */
+/** Checks the laws listed at the top of `src/core/repair/merkle-tree.ts` against a reference that hashes sets with bigints. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -34,7 +34,7 @@ const counts = fc.constantFrom(1, 2, 64, 256, 65_536);
 
 const number = ({ high, low }: TreeHash): bigint => (BigInt(high) << 32n) | BigInt(low);
 
-/** The hash of each leaf that is not empty: a set's hash is the XOR of its elements'. */
+/** Returns the hash of each non-empty leaf, which is the XOR of its elements' hashes. */
 function duplicate(set: readonly Element[], count: number): Map<string, bigint> {
   const leaves = new Map<string, bigint>();
   const bits = BigInt(Math.log2(count));
@@ -60,7 +60,7 @@ function toggle(trees: Map<PartitionId, PartitionTree>, { token, digest }: Eleme
   tree.toggle(leafOf(token, count), elementHash(token, digest));
 }
 
-/** The same trees as a node keeps them: in one table, in no particular order. */
+/** Stores the trees as a node does: in one table, in no particular order. */
 function inTable(trees: ReadonlyMap<PartitionId, PartitionTree>): PartitionTrees {
   const table = new TreeTable(trees.size);
   const slotOf = new Int32Array(Math.max(0, ...trees.keys()) + 1).fill(-1);
@@ -76,7 +76,7 @@ function inTable(trees: ReadonlyMap<PartitionId, PartitionTree>): PartitionTrees
   };
 }
 
-test('a leaf is the hash of the set under it, whatever the order, and whatever came and went', () => {
+test('a leaf is the hash of its set, regardless of the order of insertions and removals', () => {
   fc.assert(
     fc.property(elements, elements, counts, fc.nat(), (set, passing, count, seed) => {
       const trees = build(set, count);
@@ -149,7 +149,7 @@ test('every level is the XOR of the one below, and two trees that differ in one 
   );
 });
 
-test('what makes no sense has no answer', () => {
+test('invalid requests return nothing', () => {
   const shared = [3, 5, 9].map(partitionId);
   const ask = (level: 0 | 1 | 2 | 3, parents: readonly number[]): number | undefined =>
     treeHashes(inTable(new Map()), shared, level, parents)?.length;
@@ -177,7 +177,7 @@ test('what makes no sense has no answer', () => {
   expect(askMany(1_025)).toBeUndefined();
 });
 
-test('elements of records alike do not hash alike: a million of them, and every bit is even', () => {
+test('a million similar records have distinct hashes with evenly distributed bits', () => {
   const seen = new Set<number>();
   const ones = new Array<number>(64).fill(0);
   const count = 1_000_000;
@@ -188,7 +188,7 @@ test('elements of records alike do not hash alike: a million of them, and every 
   for (let i = 0; i < count; i++) {
     view.setUint32(4, i);
     const { high, low } = elementHash(hash64(key), digest);
-    // 53 bits of 64 fit a number: of a million, none should meet.
+    // Use the 53 bits that fit in a number. A million hashes should still not collide.
     const name = (high & 0x1f_ffff) * 0x1_0000_0000 + low;
     if (seen.has(name)) collisions++;
     seen.add(name);
@@ -202,12 +202,12 @@ test('elements of records alike do not hash alike: a million of them, and every 
   for (const one of ones) expect(Math.abs(one / (count / 16) - 0.5)).toBeLessThan(0.02);
 });
 
-test('the hashes are on disks and between nodes: they may not change', () => {
+test('the hashes never change, because they are stored on disk and sent between nodes', () => {
   const token = hash64(new TextEncoder().encode('default\0key'));
   const digest = hash64(new TextEncoder().encode('record'));
   const { high, low } = elementHash(token, digest);
   expect([leafOf(token, 4_096), high.toString(16), low.toString(16)]).toEqual([14, '74f8c5ed', '71c736e0']);
-  // The records of two keys of a leaf cannot change places unnoticed.
+  // Swapping the records of two keys in a leaf changes its hash.
   const other = hash64(new TextEncoder().encode('default\0other'));
   const another = hash64(new TextEncoder().encode('record 2'));
   const straight = number(elementHash(token, digest)) ^ number(elementHash(other, another));

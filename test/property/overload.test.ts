@@ -1,4 +1,4 @@
-/** The laws of `FairQueue`, against a dumb twin. */
+/** Checks `FairQueue` against a naive reference. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -8,7 +8,7 @@ const steps = fc.array(fc.oneof(fc.record({ push: fc.nat({ max: 4 }) }), fc.cons
   maxLength: 200,
 });
 
-test('items of one owner come out in their order, nothing is lost or doubled, and nobody has two turns while others wait', () => {
+test('dequeues each item once, in order per owner, and never serves an owner twice while others wait', () => {
   fc.assert(
     fc.property(steps, (commands) => {
       const owners = Array.from({ length: 5 }, () => ({}));
@@ -29,7 +29,7 @@ test('items of one owner come out in their order, nothing is lost or doubled, an
           continue;
         }
         expect(waiting[item.owner]?.shift()).toBe(item.id);
-        // Somebody else who was waiting already at the last turn comes first.
+        // Any other owner that was already waiting at the previous dequeue goes first.
         if (last === item.owner && others > 0) {
           expect(lastTurnOthers.every((owner) => waiting[owner]?.length === 0)).toBe(true);
         }

@@ -1,17 +1,17 @@
-/** Phi accrual against a dumb twin: a list of times, and Akka's formula as it is published. */
+/** Checks phi accrual against a naive reference: a list of arrival times and Akka's published formula. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { PhiAccrual, phiMax, phiOf } from '../../src/core/membership/phi-accrual.ts';
 
-/** `PhiAccrualFailureDetector.phi` of Akka 2.6, word for word but for the language. */
+/** A direct port of `PhiAccrualFailureDetector.phi` from Akka 2.6. */
 function phiOfAkka(timeDiff: number, mean: number, stdDeviation: number): number {
   const y = (timeDiff - mean) / stdDeviation;
   const e = Math.exp(-y * (1.5976 + 0.070566 * y * y));
   return timeDiff > mean ? -Math.log10(e / (1.0 + e)) : -Math.log10(1.0 - 1.0 / (1.0 + e));
 }
 
-/** Keeps every time, forgets nothing until asked, and adds up anew each time. */
+/** A reference that stores every arrival time and recomputes its sums on each call. */
 class Duplicate {
   #samples: number[];
   #heardMs: number;
@@ -63,7 +63,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
 );
 
-test('is what the twin says, wherever the published formula can say it', () => {
+test('matches the reference wherever the published formula is accurate', () => {
   let compared = 0;
   fc.assert(
     fc.property(
@@ -88,7 +88,7 @@ test('is what the twin says, wherever the published formula can say it', () => {
             const found = phi.phi(nowMs + laterMs, pauseMs);
             expect(found).toBeGreaterThanOrEqual(0);
             expect(found).toBeLessThanOrEqual(phiMax);
-            // Beyond, e^-x is too small to be told from 0, or from 1.
+            // Outside this range, e^-x is indistinguishable from 0 or 1.
             if (expected < 1e-9 || expected > 14) continue;
             compared++;
             expect(Math.abs(found - expected)).toBeLessThan(1e-5 * (1 + expected));
@@ -101,7 +101,7 @@ test('is what the twin says, wherever the published formula can say it', () => {
   expect(compared).toBeGreaterThan(1_000);
 });
 
-test('never falls while a silence lasts, and never is anything but a number from 0 to 1,000', () => {
+test('never decreases during a silence, and stays between 0 and 1,000', () => {
   fc.assert(
     fc.property(
       fc.array(fc.double({ min: 0, max: 1e9, noNaN: true }), { maxLength: 20 }),
@@ -134,16 +134,16 @@ test.each([
   [1e200, phiMax],
   [-40, 0],
   [0, Math.log10(2)],
-])('phi of %d deviations is the number %d', (y, expected) => {
+])('phi of %d deviations is %d', (y, expected) => {
   expect(phiOf(y)).toBeCloseTo(expected, 12);
 });
 
-test('what adding and taking away rounds off does not pile up', () => {
+test('rounding errors in the running sums do not accumulate', () => {
   const phi = new PhiAccrual({ intervalMs: 500, samplesMax: 100 }, 0);
   const duplicate = new Duplicate(500, 100, 100, 0);
   let nowMs = 0;
   for (let i = 0; i < 100_050; i++) {
-    // Large ones leave and small ones stay: the worst for a running sum of squares.
+    // Large intervals leave the window while small ones stay, which is the worst case for a running sum of squares.
     nowMs += i % 1_000 === 0 ? 3e6 : 500 + (i % 7) / 3;
     phi.heard(nowMs, true);
     if (i >= 99_900) duplicate.heard(nowMs, true);
@@ -151,7 +151,7 @@ test('what adding and taking away rounds off does not pile up', () => {
   expect(phi.phi(nowMs + 2_900, 2_000)).toBeCloseTo(duplicate.phi(nowMs + 2_900, 2_000), 6);
 });
 
-test('a peer that stumbles is given more time, but not ever more', () => {
+test('an erratic peer gets more time, up to a limit', () => {
   const uneven = (deviationMsMax?: number): PhiAccrual => {
     const phi = new PhiAccrual({ intervalMs: 500, ...(deviationMsMax && { deviationMsMax }) }, 0);
     for (let i = 1; i <= 100; i++) phi.heard(i * 1_000 + (i % 2) * 900, true);
@@ -163,7 +163,7 @@ test('a peer that stumbles is given more time, but not ever more', () => {
   expect(uneven(5_000).phi(lastMs + 5_000, 0)).toBe(uneven().phi(lastMs + 5_000, 0));
 });
 
-test('as configured, an even peer is suspected 2.9 s after its last answer, and failed 3.0 s after it', () => {
+test('with the default settings, a steady peer is suspected 2.9 s after its last response and declared failed at 3.0 s', () => {
   const phi = new PhiAccrual({ intervalMs: 500 }, 0);
   for (let nowMs = 0; nowMs <= 20_000; nowMs += 500) phi.heard(nowMs, true);
   const reaches = (threshold: number): number => {

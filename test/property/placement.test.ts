@@ -1,4 +1,4 @@
-/** The laws at the head of `src/core/layout/placement.ts`, against random layouts. */
+/** Checks the laws listed at the top of `src/core/layout/placement.ts` on random layouts. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -42,7 +42,7 @@ const boundOf = ({ members, partitions, replication }: Layout): Map<string, numb
   return new Map(members.map(({ id }, i) => [id, bounds[i]]));
 };
 
-test('the table in one piece is the table, for every layout', () => {
+test('the flat table matches the placement table for every layout', () => {
   fc.assert(
     fc.property(layouts, (layout) => {
       const { replication } = layout;
@@ -61,7 +61,7 @@ test('the table in one piece is the table, for every layout', () => {
   );
 });
 
-test('every partition has N different homes, in as many zones as possible', () => {
+test('every partition has N distinct replicas, in as many zones as possible', () => {
   fc.assert(
     fc.property(layouts, (layout) => {
       expect(layoutProblems(layout)).toEqual([]);
@@ -71,14 +71,14 @@ test('every partition has N different homes, in as many zones as possible', () =
         if (new Set(replicas).size !== layout.replication || replicas.length !== layout.replication)
           expect.fail('homes');
         if (new Set(replicas.map((id) => zoneOf.get(id))).size !== zonesMost) expect.fail('zones');
-        if (!replicas.every((id) => zoneOf.has(id))) expect.fail('a home is no member');
+        if (!replicas.every((id) => zoneOf.has(id))) expect.fail('a replica is not a member');
       }
     }),
     { numRuns: 100 },
   );
 });
 
-test('nobody holds more than (1 + e) of its fair share', () => {
+test('no node holds more than (1 + e) times its fair share', () => {
   fc.assert(
     fc.property(layouts, (layout) => {
       const placement = new Placement(layout, layout.replication, hash);
@@ -91,9 +91,9 @@ test('nobody holds more than (1 + e) of its fair share', () => {
   );
 });
 
-test('a bound that is a whole number is not lifted by rounding, whatever the order of the members', () => {
-  // Zone 3 holds one copy of each of 1,024 partitions for a weight of 4.2 in all, so the bound of weight 1 is exactly
-  // 1.05 x 1,024 / 4.2 = 256. Summed up in the order of the ids, the weights once made that 256.00000000000006.
+test('rounding does not raise an integer bound, for any order of the members', () => {
+  // Zone 3 holds one copy of each of 1,024 partitions and has a total weight of 4.2, so the bound for weight 1 is exactly 1.05 x
+  // 1,024 / 4.2 = 256. Summing the weights in ID order gives 256.00000000000006.
   const rows: readonly [id: string, zone: string, weight: number, bound: number][] = [
     ['1i1-2e', 'zone-3', 0.5, 128],
     ['40-', 'zone-2', 1, 347],
@@ -117,7 +117,7 @@ test('a bound that is a whole number is not lifted by rounding, whatever the ord
   }
 });
 
-test('fair shares add up to all copies, give nobody two of one partition, and keep to the zones', () => {
+test('fair shares add up to all copies, give no node two copies of a partition, and respect zones', () => {
   fc.assert(
     fc.property(layouts, ({ members, partitions, replication }) => {
       const shares = fairShares(members, partitions, replication);
@@ -156,7 +156,7 @@ test('the order of the members does not matter', () => {
   );
 });
 
-test('owned partitions, homes and isHome say the same', () => {
+test('partition ownership and replica lookups agree', () => {
   fc.assert(
     fc.property(layouts, (layout) => {
       const placement = new Placement(layout, layout.replication, hash);

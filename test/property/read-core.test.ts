@@ -1,6 +1,6 @@
 /**
- * Random reads against replicas that are modelled as sets of writes: whatever the order of answers, failures and repairs,
- * the core keeps what it promises.
+ * Checks that the read core keeps its guarantees for any order of responses, failures and repairs. Replicas are modeled as sets of
+ * writes.
  */
 
 import fc from 'fast-check';
@@ -16,7 +16,7 @@ import { ReadCore, type ReadStep } from '../../src/core/coordinator/read-core.ts
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
-/** A set of writes, each of an actor of its own, as bits: the dumb twin of a record. 0: nothing. */
+/** The reference model of a record: a bit set of writes, each from its own actor. 0 means no record. */
 type Writes = number;
 
 function recordOf(writes: Writes): VersionedRecord | undefined {
@@ -47,7 +47,7 @@ interface Replica {
   damaged: boolean;
 }
 
-/** Something on its way back to the core. */
+/** A response in flight to the core. */
 interface InFlight {
   readonly kind: 'record' | 'digest' | 'repair';
   readonly replica: Replica;
@@ -63,7 +63,7 @@ interface Run {
 
 type Outcome = { readonly kind: 'answer'; readonly writes: Writes } | { readonly kind: 'unmet' };
 
-/** Plays one read to its end, and checks every step on the way. */
+/** Runs one read to completion and checks every step. */
 function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolean): Outcome {
   const { random, replicas, failPercent, writePercent } = run;
   const core = new ReadCore({
@@ -80,7 +80,7 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
   const asked = new Set<NodeId>();
   const find = (node: NodeId): Replica => {
     const replica = replicas.find((candidate) => candidate.node === node);
-    if (replica === undefined) throw new Error(`${node} is no candidate`);
+    if (replica === undefined) throw new Error(`${node} is not a candidate`);
     return replica;
   };
   const execute = (step: ReadStep): void => {
@@ -99,7 +99,7 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
   };
 
   for (let events = 0; ; events++) {
-    if (events > 300) throw new Error('the read does not end');
+    if (events > 300) throw new Error('the read did not finish');
     for (;;) {
       const step = core.step();
       execute(step);
@@ -124,15 +124,15 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
       if (step.kind !== 'repair') break;
     }
     if (random.percent(15)) execute(core.hedge());
-    // A write that reaches one replica in the midst of it all.
+    // A concurrent write reaches one replica.
     const late = random.pick(replicas);
     if (random.percent(writePercent) && !late.damaged) late.writes |= 1 << random.below(8);
-    // Nobody waits for ever: something is on its way, or the core would have ended.
+    // An unfinished read must have something in flight, or it would wait forever.
     expect(inFlight.length).toBeGreaterThan(0);
     const [arrived] = inFlight.splice(random.below(inFlight.length), 1) as [InFlight];
     const { kind, replica, writes } = arrived;
     const { node } = replica;
-    // Lost on the way there, or on the way back: then a repair has been done.
+    // Either the request or the response is lost. In the second case, a repair has still been applied.
     const lost = random.percent(failPercent);
     if (kind === 'repair') {
       if (!lost || random.percent(50)) {
@@ -154,7 +154,7 @@ function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolea
       responded.add(node);
       core.responseDigest(node, digestOf(replica.writes));
     }
-    // What comes twice, or unasked, changes nothing.
+    // Duplicate and unsolicited responses are ignored.
     if (random.percent(10)) core.responseRecord(nodeId('stranger'), recordOf(255), digestOf(255));
     if (random.percent(10) && !inFlight.some((other) => other.replica === replica)) {
       core.responseDigest(node, 'd255');
@@ -188,12 +188,11 @@ function runOf(shape: {
   return { random, replicas, failPercent: shape.failPercent, writePercent: shape.writePercent };
 }
 
-/** All replicas as one group. */
 function groupOf({ replicas }: Run, responses: number): ResponseGroup {
   return { nodes: replicas.map(({ node }) => node), responses };
 }
 
-test('an answer comes from as many replicas as the level needs, and at quorum as many hold it', () => {
+test('a result comes from as many replicas as the level requires, and a quorum holds the result of a quorum read', () => {
   fc.assert(
     fc.property(shapes, fc.nat({ max: 4 }), (shape, extra) => {
       const run = runOf(shape);
@@ -204,7 +203,7 @@ test('an answer comes from as many replicas as the level needs, and at quorum as
   );
 });
 
-test('two quorum reads in order never go back', () => {
+test('consecutive quorum reads are monotonic', () => {
   fc.assert(
     fc.property(shapes, (shape) => {
       const run = runOf(shape);
@@ -221,7 +220,7 @@ test('two quorum reads in order never go back', () => {
   );
 });
 
-test('a write that a quorum acknowledged is read at quorum, though records get damaged and are restored', () => {
+test('a quorum read sees a quorum write, even while records are corrupted and restored', () => {
   fc.assert(
     fc.property(shapes, (shape) => {
       const run = runOf({ ...shape, corruptPercent: 0 });
@@ -229,7 +228,7 @@ test('a write that a quorum acknowledged is read at quorum, though records get d
       const quorum = quorumOf(shape.n);
       let acknowledged: Writes = 0;
       for (let round = 0; round < 3; round++) {
-        // One record is damaged at a time; a write does not count, nor stay, on a replica whose record is damaged.
+        // Only one record is corrupt at a time. A replica with a corrupt record neither stores nor acknowledges a write.
         const intact = replicas.filter((replica) => !replica.damaged);
         const bit = 1 << round;
         if (intact.length >= quorum && !replicas.some((replica) => replica.damaged)) {
@@ -252,7 +251,7 @@ test('a write that a quorum acknowledged is read at quorum, though records get d
   );
 });
 
-test('while the owners change, no quorum read goes back: first the old owners answer, then both sets, then the new ones', () => {
+test('quorum reads are monotonic as they move from the old replicas to both sets and then to the new replicas', () => {
   fc.assert(
     fc.property(
       shapes,
@@ -270,7 +269,7 @@ test('while the owners change, no quorum read goes back: first the old owners an
           const owners = groups.flatMap((group) => group.nodes);
           const replicas = run.replicas.filter(({ node }) => owners.includes(node));
           const outcome = read({ ...run, replicas }, groups, true);
-          // The new owners decide alone only after a read or a comparison has brought them what the old ones had.
+          // The new replicas take over only after a read or anti-entropy has copied the old replicas' data.
           if (outcome.kind !== 'answer') return;
           expect(outcome.writes & seen).toBe(seen);
           seen = outcome.writes;

@@ -1,4 +1,4 @@
-/** The laws of the record, over histories of writes, retries, messages and forgetting. */
+/** Checks the laws of records over histories of writes, retries, messages and data loss. */
 
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
@@ -27,7 +27,7 @@ import { anyHistory, type History } from '../support/record-history.ts';
 
 const numRuns = 1500;
 
-/** How far the epochs of each of the three replicas are closed. 0: not at all. */
+/** The epoch up to which each of the three replicas is compacted. 0 means no compaction. */
 const anyCompleteTo = fc
   .array(fc.oneof(fc.nat(12), fc.constant(0), fc.constant(lastEpoch)), { minLength: 3, maxLength: 3 })
   .map(
@@ -36,7 +36,7 @@ const anyCompleteTo = fc
         epochs[replica - 1] as number,
   );
 
-/** Each record with the epochs closed that one replica or another might have closed by then. */
+/** Compacts each record to a different point, as different replicas might have. */
 function closedDifferently(
   history: fc.Arbitrary<[History, VersionedRecord, VersionedRecord, VersionedRecord]>,
 ): typeof history {
@@ -50,7 +50,7 @@ function closedDifferently(
     ]);
 }
 
-/** Three records of one history, most often different ones. */
+/** Generates three records of one history, which are usually distinct. */
 function three(retries: boolean): fc.Arbitrary<[History, VersionedRecord, VersionedRecord, VersionedRecord]> {
   return anyHistory(retries).chain((history) => {
     const one = fc.constantFrom(...history.records);
@@ -58,7 +58,7 @@ function three(retries: boolean): fc.Arbitrary<[History, VersionedRecord, Versio
   });
 }
 
-test('merge is commutative and idempotent, and gives what descends both', () => {
+test('merge is commutative and idempotent, and the result descends from both inputs', () => {
   fc.assert(
     fc.property(three(true), ([{ policy }, a, b]) => {
       const both = mergeRecords(a, b, policy);
@@ -72,7 +72,7 @@ test('merge is commutative and idempotent, and gives what descends both', () => 
   );
 });
 
-test('merge is associative where no request was retried', () => {
+test('merge is associative without retries', () => {
   fc.assert(
     fc.property(three(false), ([{ policy }, a, b, c]) => {
       const left = mergeRecords(mergeRecords(a, b, policy), c, policy);
@@ -82,7 +82,7 @@ test('merge is associative where no request was retried', () => {
   );
 });
 
-test('records with closed epochs merge by the same laws, with those that are not closed, too', () => {
+test('the merge laws also hold for compacted records, including merges with uncompacted ones', () => {
   let closed = 0;
   fc.assert(
     fc.property(closedDifferently(three(false)), ([{ policy }, a, b, c]) => {
@@ -110,7 +110,7 @@ test('records with closed epochs merge by the same laws, with those that are not
   expect(closed).toBeGreaterThan(numRuns / 20);
 });
 
-test('a clock with closed epochs covers what it covered, and of closed epochs all', () => {
+test('a compacted clock covers everything that it covered before, and all of each compacted epoch', () => {
   fc.assert(
     fc.property(three(true), anyCompleteTo, ([, record], completeTo) => {
       const { clock } = closeEpochs(record, completeTo);
@@ -118,7 +118,7 @@ test('a clock with closed epochs covers what it covered, and of closed epochs al
       for (let replica = 1; replica <= 3; replica++) {
         const opened = record.clock.filter((entry) => entry.replica === replica).map(({ epoch }) => epoch);
         const to = completeTo(replica);
-        // The newest that it has opened by then is the one that it may go on in.
+        // The replica may still be writing in the latest epoch that it had opened.
         const newest = Math.max(0, ...opened.filter((epoch) => epoch <= to));
         const isShorter = to === lastEpoch ? opened.length > 0 : opened.some((epoch) => epoch < newest);
         for (let epoch = 1; epoch <= 14; epoch++) {
@@ -134,7 +134,7 @@ test('a clock with closed epochs covers what it covered, and of closed epochs al
   );
 });
 
-test('with retries too, the two ways round a merge of three merge to one record that stays', () => {
+test('with retries, both groupings of a three-way merge converge to one stable record', () => {
   fc.assert(
     fc.property(three(true), ([{ policy }, a, b, c]) => {
       const left = mergeRecords(mergeRecords(a, b, policy), c, policy);
@@ -161,7 +161,7 @@ test('a record covers its versions and all that they had seen, and no version ha
   );
 });
 
-test('a record comes back from its bytes, and equal records are equal bytes', () => {
+test('a record round-trips through its encoding, and equal records have equal bytes', () => {
   fc.assert(
     fc.property(three(true), ([{ policy }, a, b]) => {
       const [left, right] = [encodeRecord(a, crc32), encodeRecord(b, crc32)];
@@ -175,10 +175,10 @@ test('a record comes back from its bytes, and equal records are equal bytes', ()
   );
 });
 
-/** Changes of bytes: an index and what is put there. */
+/** Byte corruptions, each an index and a new value. */
 const anyCorruption = fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { minLength: 1, maxLength: 6 });
 
-test('what a decoder cannot read it refuses, and in no other way', () => {
+test('decoders reject unreadable input only with the expected error', () => {
   let accepted = 0;
   fc.assert(
     fc.property(anyHistory(true), anyCorruption, fc.nat(8), (history, corruption, cut) => {
@@ -187,13 +187,13 @@ test('what a decoder cannot read it refuses, and in no other way', () => {
       const bytes = encodeRecord(record, crc32);
       for (const [at, byte] of corruption) bytes[at % bytes.length] = byte;
       const corrupt = bytes.subarray(0, bytes.length - (cut > 4 ? cut : 0));
-      // A checksum that always agrees, so that the damage reaches the decoder.
+      // Use a checksum that always matches, so that the corruption reaches the decoder.
       const body = corrupt.subarray(0, Math.max(0, corrupt.length - 4));
       const stored = corrupt.length < 4 ? 0 : new DataView(corrupt.slice(-4).buffer).getUint32(0, true);
       for (const decode of [decodeRecord, decodeRecordClock]) {
         try {
           const read = decode(corrupt, () => stored);
-          // What it accepts is canonical: it has these bytes and no others.
+          // Accepted input is canonical, so it encodes back to the same bytes.
           if ('versions' in read) {
             accepted++;
             expect(equalBytes(encodeRecord(read, crc32).subarray(0, -4), body)).toBe(true);

@@ -1,4 +1,4 @@
-/** The law of `RenewedMap`: whatever is done to it, also while it is walked, it is a Map. */
+/** Checks that `RenewedMap` behaves like a `Map` under any changes, including during iteration. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -11,7 +11,7 @@ const changes = fc.array(
     { weight: 5, arbitrary: fc.record({ set: fc.nat({ max: 9 }) }) },
     { weight: 5, arbitrary: fc.record({ delete: fc.nat({ max: 9 }) }) },
     { weight: 1, arbitrary: fc.constant('clear' as const) },
-    // Enough for the entries to move.
+    // Enough changes to make the map move its entries.
     { weight: 2, arbitrary: fc.constant('many' as const) },
   ),
   { maxLength: 30 },
@@ -30,7 +30,7 @@ function change(map: Either, what: Change, value: number): void {
   else map.delete(what.delete);
 }
 
-/** Makes the changes, the later ones while it is walked, one at each step; what the walk saw. */
+/** Applies `before`, then iterates and applies one change from `during` at each step. Returns what the iteration saw. */
 function walked(map: Either, before: readonly Change[], during: readonly Change[], steps: number): unknown {
   let value = 0;
   for (const what of before) change(map, what, value++);
@@ -46,7 +46,7 @@ function walked(map: Either, before: readonly Change[], during: readonly Change[
   return { seen, size: map.size, after: [...map], values: [...map.values()], has: [map.has(3), map.get(3)] };
 }
 
-test('a renewed map is a map, also while it is walked', () => {
+test('a renewed map behaves like a Map, including during iteration', () => {
   fc.assert(
     fc.property(changes, changes, fc.nat({ max: 40 }), (before, during, steps) => {
       expect(walked(new RenewedMap(), before, during, steps)).toEqual(
@@ -56,7 +56,7 @@ test('a renewed map is a map, also while it is walked', () => {
   );
 });
 
-test('a renewed set holds each item once, in the order in which they came', () => {
+test('a renewed set holds each item once, in insertion order', () => {
   const set = new RenewedSet<string>();
   for (const item of ['b', 'a', 'b']) set.add(item);
   expect([...set]).toEqual(['b', 'a']);

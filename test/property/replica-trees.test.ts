@@ -1,6 +1,6 @@
 /**
- * Trees that are kept beside random writes, removals, walks, new cluster maps, deaths of the process and losses of power are at rest
- * those of a full look at the disk, and a stored copy is never stale, whatever a crash leaves.
+ * Checks that incrementally maintained Merkle trees match a full disk scan after random writes, removals, rebuilds, map changes,
+ * crashes and power failures. A persisted tree must never be stale after a crash.
  */
 
 import fc from 'fast-check';
@@ -34,7 +34,7 @@ type Step =
   | { readonly kind: 'crash'; readonly by: 'kill' | 'power' }
   | { readonly kind: 'restart' };
 
-/** N of the two buckets, and of a third one. */
+/** The replication factors of the two buckets and of an optional third. */
 const bucketSets = [
   { two: 2, three: 3 },
   { two: 2, three: 3, new: 3 },
@@ -77,7 +77,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart') }) },
 );
 
-/** Where the key with this number belongs now. `undefined`: there is no such bucket. */
+/** Returns the current place of the numbered key, or `undefined` if its bucket doesn't exist. */
 function placeIn({ buckets }: TreeLayout, key: number): BucketPlace | undefined {
   const names = ['two', 'three', 'new'];
   const name = names[key % names.length] as string;
@@ -91,13 +91,13 @@ async function ticks(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** What is stored of the trees, held against the records beside it. */
+/** Checks the persisted trees against the records in the same engine. */
 async function expectStoredIsTrue(engine: LossyEngine, layout: TreeLayout): Promise<number> {
   const node = new TreeNode(engine, { layout });
   await node.trees.open();
   const { unbuilt, stored, partitions: owned } = node.trees.progress;
   const truth = await node.leavesOnDisk();
-  // Those that are not stored are read, the others are what was stored.
+  // Loads the persisted trees and rebuilds the missing ones.
   node.trees.start();
   await node.rest();
   expect(node.leaves()).toEqual(truth);
@@ -106,7 +106,7 @@ async function expectStoredIsTrue(engine: LossyEngine, layout: TreeLayout): Prom
   return stored;
 }
 
-test('trees are those of a full look at the disk', async () => {
+test('the trees match a full disk scan', async () => {
   let storedAfterCrashes = 0;
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 150 }), fc.nat(), async (steps, seed) => {
@@ -121,7 +121,7 @@ test('trees are those of a full look at the disk', async () => {
         await node.rest();
         expect(node.leaves()).toEqual(await node.leavesOnDisk());
         expect(node.errors).toEqual([]);
-        // A walk in the midst of writes comes to what was kept beside them.
+        // A rebuild during concurrent writes matches the incrementally maintained tree.
         expect(node.repaired).toEqual([]);
       };
       for (const now of steps) {
@@ -141,7 +141,7 @@ test('trees are those of a full look at the disk', async () => {
             break;
           }
           case 'empty':
-            // Nobody writes there meanwhile.
+            // The partition must have no concurrent writes.
             await Promise.all(writes);
             writes = [];
             await node.empty(partitionId(now.partition), now.replication);
@@ -157,7 +157,7 @@ test('trees are those of a full look at the disk', async () => {
             break;
           case 'map':
             layout.heldPartitions = (replication, member) =>
-              // Of two replicas a node holds less than of three.
+              // A node holds fewer partitions with two replicas than with three.
               member === self ? now.held.slice(replication === 2 ? 1 : 0).map(partitionId) : everything;
             layout.ownedPartitions = () => everything;
             layout.buckets.clear();
@@ -192,6 +192,6 @@ test('trees are those of a full look at the disk', async () => {
     }),
     { numRuns: 200 },
   );
-  // Else nothing was put to the proof.
+  // The test proves nothing unless persisted trees survived crashes.
   expect(storedAfterCrashes).toBeGreaterThan(100);
 });

@@ -1,6 +1,6 @@
 /**
- * Scans over three random homes that fail, answer short pages and often do not know their hash, against a dumb twin. Of a key the greatest
- * number is its newest record: odd ones are values, even ones deletions.
+ * Checks scans against a naive reference, over three random replicas that fail, return short pages and often lack their hash. A
+ * record is a number, and the highest is the newest. Odd numbers are values, and even numbers are tombstones.
  */
 
 import fc from 'fast-check';
@@ -21,7 +21,7 @@ const partitions = 4;
 const primaries = ['n1', 'n2', 'n3'].map(nodeId);
 const wholeRange = { from: Uint8Array.of(0), to: Uint8Array.of(200) };
 
-/** By key, the number of its record. A key lies in the partition of its last two bits. */
+/** Maps each key to its record. A key's last two bits are its partition. */
 type Held = ReadonlyMap<number, number>;
 
 const held: fc.Arbitrary<Held> = fc
@@ -52,7 +52,7 @@ function pageOf(records: Held, request: PageRequest, random: SeededRandom): Page
   return { kind: 'page', page };
 }
 
-test('a value on a majority is found once, in order, with any breaks; a deletion on a majority never', async () => {
+test('a scan returns majority-held values once and in order despite interruptions, and never majority-deleted keys', async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.tuple(held, held, held),
@@ -105,11 +105,11 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
                 found.push([part.partition, key.recordKey[0] as number, record]);
               }
               from = part.next;
-              // Broken off, and resumed behind this part.
+              // Interrupt the scan, and resume after this part.
               if (random.percent(20)) break;
             }
           } catch (error) {
-            // Homes that fail again and again end it, too.
+            // Repeated replica failures also interrupt the scan.
             if (!(error instanceof OperationError)) throw error;
           }
         }

@@ -1,4 +1,4 @@
-/** Vector clocks against a dumb twin: the set of all dots that a clock stands for. */
+/** Checks vector clocks against a naive reference: the set of all dots that a clock covers. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -16,7 +16,7 @@ import {
 } from '../../src/core/causality/clocks.ts';
 import { replicaId } from '../../src/core/identity.ts';
 
-// Few actors and small counters: clocks that never meet say nothing about each other.
+// Few actors and small counters make the clocks overlap often.
 const anyDot = fc
   .tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 2 }), fc.integer({ min: 1, max: 4 }))
   .map(([replica, epoch, counter]): Dot => ({ replica: replicaId(replica), epoch, counter }));
@@ -46,11 +46,11 @@ law('a join is the union of the sets', (a, b) => {
   expect(dotsOf(joinClocks(a, b))).toEqual(union(dotsOf(a), dotsOf(b)));
 });
 
-law('descends is superset', (a, b) => {
+law('descends is the superset relation', (a, b) => {
   expect(descends(a, b)).toBe(contains(dotsOf(a), dotsOf(b)));
 });
 
-law('the order of clocks is that of the sets', (a, b) => {
+law('clocks are ordered like their sets', (a, b) => {
   const [after, before] = [contains(dotsOf(a), dotsOf(b)), contains(dotsOf(b), dotsOf(a))];
   const order = after && before ? 'equal' : after ? 'after' : before ? 'before' : 'concurrent';
   expect(compareClocks(a, b)).toBe(order);

@@ -1,4 +1,4 @@
-/** Whom a node listens to: laws of the circle. */
+/** Checks how a node selects the peers that it monitors. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -7,7 +7,7 @@ import { watchedSubset } from '../../src/core/membership/watched-subset.ts';
 const members = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,8}$/), { minLength: 1, maxLength: 90 });
 const watchedMax = fc.constantFrom(4, 8, 16, 32);
 
-test('a small cluster listens to everybody, a large one to so many, both ways', () => {
+test('nodes monitor all peers in a small cluster, and a symmetric, fixed-size subset in a large one', () => {
   fc.assert(
     fc.property(members, watchedMax, (nodes, max) => {
       const watchedBy = new Map(nodes.map((node) => [node, new Set(watchedSubset(node, nodes, max))]));
@@ -15,14 +15,14 @@ test('a small cluster listens to everybody, a large one to so many, both ways', 
         const watched = watchedBy.get(node) as Set<string>;
         expect(watched.has(node)).toBe(false);
         expect(watched.size).toBe(nodes.length <= 2 * max ? nodes.length - 1 : max);
-        // Whoever is listened to listens, too.
+        // Monitoring is symmetric.
         for (const other of watched) expect(watchedBy.get(other)?.has(node)).toBe(true);
       }
     }),
   );
 });
 
-test('neither the order of the members nor who asks makes a difference', () => {
+test('the selection does not depend on the member order or on which node computes it', () => {
   fc.assert(
     fc.property(members, fc.integer(), (nodes, seed) => {
       const shuffled = [...nodes].sort((a, b) => ((a.length * 31 + seed) % 7) - ((b.length * 31 + seed) % 7));
@@ -33,7 +33,7 @@ test('neither the order of the members nor who asks makes a difference', () => {
   );
 });
 
-test('two that listen to each other have helpers in common, and one more member changes little', () => {
+test('nodes that monitor each other share peers for indirect probes, and adding a member changes little', () => {
   const nodes = Array.from({ length: 1_000 }, (_, i) => `node-${i}`);
   const before = new Map(nodes.map((node) => [node, new Set(watchedSubset(node, nodes, 32))]));
   for (const [node, watched] of before) {

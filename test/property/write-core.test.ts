@@ -1,6 +1,7 @@
 /**
- * Random writes to keys that have one group of owners or several, beside a dumb twin that only remembers who has the record. Whatever
- * the order of answers, failures and hints, the core counts what the twin counts, and never waits for nothing.
+ * Checks random writes to one or more replica sets against a naive reference that tracks which replicas have the record. For any
+ * order of responses, failures and hints, the core must count the same copies as the reference and never wait with nothing in
+ * flight.
  */
 
 import fc from 'fast-check';
@@ -12,7 +13,7 @@ import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const names = 'ABCDEFG';
 
-/** The twin: which homes have the record, themselves or as a hint that another node keeps for them. */
+/** The reference model: the replicas that have the record, either directly or as a hint on another node. */
 class Copies {
   readonly acked = new Set<NodeId>();
   readonly hinted = new Set<NodeId>();
@@ -23,7 +24,7 @@ class Copies {
   }
 }
 
-/** Whether `count` more of these homes could make up the level. Tries them all. */
+/** Returns true if `count` more of these replicas could meet the level. Tries every combination. */
 function couldMeet(
   copies: Copies,
   groups: readonly ResponseGroup[],
@@ -40,7 +41,7 @@ function couldMeet(
 
 interface Shape {
   readonly seed: number;
-  /** Of each group, the homes in it as bits, and how many of them must answer. */
+  /** Each group's replicas as a bit set, and the number of responses that it requires. */
   readonly groups: readonly { readonly bits: number; readonly responses: number }[];
   readonly fallbacks: number;
   readonly downPercent: number;
@@ -60,7 +61,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
   const copies = new Copies();
   const silent = new Set(replicas);
   const asked: FallbackNode[] = [];
-  /** Homes that can have a hint, and have none. */
+  /** The replicas that are eligible for a hint and don't have one yet. */
   const hintable = new Set(down);
   let fallbacksLeft = fallbackCount;
 
@@ -81,7 +82,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
       asked.push(fallbackNode);
       fallbacksLeft--;
     }
-    // Something is on its way, or the core would have ended.
+    // An unfinished write must have something in flight.
     expect(silent.size + asked.length).toBeGreaterThan(0);
     if (random.below(silent.size + asked.length) < silent.size) {
       const replica = random.pick([...silent]);
@@ -115,7 +116,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
 
 const group = fc.record({ bits: fc.integer({ min: 1, max: 127 }), responses: fc.nat({ max: 6 }) });
 
-test('a write ends when each of its groups has what it needs, or no longer can', () => {
+test('a write finishes when every group meets its level, or one no longer can', () => {
   fc.assert(
     fc.property(
       fc.record({
@@ -131,7 +132,7 @@ test('a write ends when each of its groups has what it needs, or no longer can',
   );
 });
 
-test('one node in both groups stands in place of two: its hint is asked for first', () => {
+test('a replica in both groups counts for both, so its hint is requested first', () => {
   const [A, B, C, D, E, F] = ['A', 'B', 'C', 'D', 'E', 'F'].map(nodeId) as [
     NodeId,
     NodeId,

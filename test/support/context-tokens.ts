@@ -1,4 +1,4 @@
-/** The context tokens of a cluster, with the hash and the checksum that a node gives them. */
+/** Context tokens that use the same hash and checksum as a real node. */
 
 import { crc32 } from 'node:zlib';
 import { ContextTokens } from '../../src/core/causality/record-codec.ts';

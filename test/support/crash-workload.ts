@@ -1,9 +1,9 @@
 /**
- * Writers whose every write is accounted for, and the check of what is left: nothing acknowledged is lost, nothing that was
- * reported as not applied is ever read.
+ * A workload that records the outcome of every write. It then checks that no acknowledged write is lost, and that no write reported
+ * as not applied is ever read.
  *
- * Each writer owns its keys and writes 1, 2, 3, ... to each of them, with the context of the last answer. So a value in an
- * answer stands for all smaller ones that were acknowledged before it was sent.
+ * Each writer owns its keys and writes 1, 2, 3, ... to each, using the context of the last response. A value therefore supersedes
+ * all smaller values that were acknowledged before it was sent.
  */
 
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
@@ -20,18 +20,18 @@ export interface WorkloadOptions {
   readonly writers: number;
   readonly keysPerWriter: number;
   readonly durability?: Durability;
-  /** Default QUORUM. */
+  /** Defaults to QUORUM. */
   readonly consistency?: ConsistencyLevel;
-  /** Values are filled up to this. Default: as short as possible. */
+  /** The size to which values are padded. Defaults to no padding. */
   readonly valueBytes?: number;
-  /** Before the names of the keys, to tell two workloads on one cluster apart. */
+  /** A key prefix that separates workloads on the same cluster. */
   readonly prefix?: string;
 }
 
 interface KeyHistory {
   readonly key: Uint8Array;
   next: number;
-  /** Greatest value that was acknowledged. 0: none. */
+  /** The highest acknowledged value, or 0 if there is none. */
   acknowledged: number;
   readonly notApplied: Set<number>;
   context: Uint8Array;
@@ -49,12 +49,12 @@ const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 
 export class CrashWorkload {
   readonly counts: WorkloadCounts = { acknowledged: 0, notApplied: 0, unknown: 0 };
-  /** Reports that contradict the contract: UNAVAILABLE for what may have been applied, a missing detail, and so on. */
+  /** Errors that violate the API contract, such as UNAVAILABLE for a write that may have been applied. */
   readonly untruths: string[] = [];
   readonly #nodes: readonly RealNode[];
   readonly #options: WorkloadOptions;
   readonly #histories: KeyHistory[] = [];
-  /** Of each node: acknowledgements of writes that were sent through it after the last `mark`. */
+  /** For each node, the number of acknowledged writes sent through it since the last `mark`. */
   readonly #sinceMark = new Map<string, number>();
   #mark = 0;
   #stopping = false;
@@ -83,31 +83,31 @@ export class CrashWorkload {
       Array.from({ length: writers }, async (_, writer) => {
         for (let turn = 0; !this.#stopping; turn++) {
           const history = this.#histories[writer * keysPerWriter + (turn % keysPerWriter)] as KeyHistory;
-          // Through any node, alive or not: a client with a list of addresses.
+          // Rotate through all nodes, alive or not, like a client with a list of addresses.
           await this.#write(this.#nodes[(writer + turn) % this.#nodes.length] as RealNode, history);
         }
       }),
     );
   }
 
-  /** Ends the writers after the write that each is at. */
+  /** Stops the writers after their current writes. */
   async stop(): Promise<void> {
     this.#stopping = true;
     await this.#running;
   }
 
-  /** From now on `acknowledgedThrough` counts writes that are sent from now on. */
+  /** Resets `acknowledgedThrough` to count only writes sent after this call. */
   mark(): void {
     this.#mark++;
     this.#sinceMark.clear();
   }
 
-  /** How many writes were acknowledged that were sent through the node after the last `mark`. */
+  /** Returns the number of acknowledged writes sent through the node since the last `mark`. */
   acknowledgedThrough(node: RealNode): number {
     return this.#sinceMark.get(node.id) ?? 0;
   }
 
-  /** Reads every key at the level through `node`. Returns what is wrong, a sentence each. */
+  /** Reads every key through `node` at the given level. Returns a description of each violation. */
   async check(node: RealNode, level: ConsistencyLevel): Promise<readonly string[]> {
     const wrong: string[] = [...this.untruths];
     for (let from = 0; from < this.#histories.length; from += readsAtOnce) {
@@ -150,7 +150,7 @@ export class CrashWorkload {
   }
 
   #failed(error: unknown, detail: ErrorDetail | undefined, history: KeyHistory, value: number): void {
-    // Without a detail the failure is our own time-out or the client library's: it broke before or after the request left.
+    // A failure without details is a local timeout or a client library error, so the request may or may not have been sent.
     if (!(error instanceof ClientError) || detail === undefined) {
       this.counts.unknown++;
       return;
@@ -164,7 +164,8 @@ export class CrashWorkload {
     if (error.code === GrpcStatus.UNAVAILABLE) {
       this.untruths.push(`UNAVAILABLE for a write that may have been applied: ${error.message}`);
     }
-    if (detail.safeToRetry) this.untruths.push(`safe to retry, without a request id: ${error.message}`);
+    if (detail.safeToRetry)
+      this.untruths.push(`reported as safe to retry without a request ID: ${error.message}`);
   }
 }
 
@@ -186,7 +187,7 @@ async function wrongWith(history: KeyHistory, node: RealNode, level: Consistency
   }
   for (const value of values) {
     if (history.notApplied.has(value))
-      wrong.push(`${name}: ${value} was reported as not applied, and was read`);
+      wrong.push(`${name}: ${value} was reported as not applied but was read`);
     if (value >= history.next) wrong.push(`${name}: ${value} was never written`);
   }
   return wrong;

@@ -1,6 +1,6 @@
 /**
- * Random histories of one field on three replicas that exchange states, forget everything, and remove with old contexts. Beside each state
- * stands a naive reference: the set of all operations that its replica has heard of.
+ * Random histories of one field on three replicas that exchange states, lose their data and remove with stale contexts. Each state
+ * is paired with a naive reference: the set of all operations that its replica has seen.
  */
 
 import fc from 'fast-check';
@@ -19,12 +19,12 @@ import type { Change, TypeName } from '../../src/core/crdt/fields.ts';
 import { mergeStates, type TypedState, updateState } from '../../src/core/crdt/typed-state.ts';
 import { replicaId } from '../../src/core/identity.ts';
 
-/** One operation. A maximum or minimum also carries on what its replica held. */
+/** One operation. A maximum or minimum also carries forward the value that its replica held. */
 export interface Operation {
   readonly dot: Dot;
   readonly writtenAt: number;
   readonly change: Change;
-  /** What its client had seen. Removals affect nothing else. */
+  /** The operations that the client had seen. A removal affects only these. */
   readonly seen: ReadonlySet<Operation>;
 }
 
@@ -35,11 +35,11 @@ export interface Holding {
 }
 
 export interface CrdtHistory {
-  /** All that a replica ever held, in order. */
+  /** Every state that any replica held, in order. */
   readonly held: readonly Holding[];
-  /** What each step made of what its replica held before. */
+  /** The replica's state before and after each step. */
   readonly steps: readonly { readonly before: Holding; readonly after: Holding }[];
-  /** What the replicas hold at the end. */
+  /** The final state of each replica. */
   readonly replicas: readonly Holding[];
 }
 
@@ -84,7 +84,7 @@ export function anyCrdtHistory(type: TypeName): fc.Arbitrary<CrdtHistory> {
         at: replica,
         change: fc.oneof({ weight: 4, arbitrary: change }, fc.constant<Change>({ path: [], type: 'remove' })),
         wall: fc.nat({ max: 20 }),
-        // An old context, or most often all that the replica knows.
+        // Usually the replica's current context, and sometimes a stale one.
         context: fc.oneof(fc.constant(-1), fc.nat({ max: 30 })),
       }),
     },
@@ -151,7 +151,7 @@ function changed(
   };
 }
 
-/** What the operations make of the field, by their meaning. `undefined`: it does not exist. */
+/** Computes the field's expected value from the operations. Returns `undefined` if the field doesn't exist. */
 export function referenceValue(type: TypeName, known: ReadonlySet<Operation>): unknown {
   const left = notRemoved(known);
   if (left.length === 0) return undefined;
@@ -173,11 +173,11 @@ export function referenceValue(type: TypeName, known: ReadonlySet<Operation>): u
   }
 }
 
-/** The operation with what it means to a replica that knows these others. */
+/** Resolves the operation's effect on a replica that has seen `known`. */
 function meaning(type: TypeName, known: ReadonlySet<Operation>, operation: Operation): Operation {
   const { change, seen } = operation;
   if (change.type === 'remove') {
-    // A counter that went on since stays as it is.
+    // A counter that was updated since the context was read is left unchanged.
     const isCounter = type === 'count' || type === 'countUp';
     const removesNothing = isCounter && !notRemoved(known).every((other) => seen.has(other));
     return removesNothing ? { ...operation, seen: new Set() } : operation;
@@ -188,7 +188,7 @@ function meaning(type: TypeName, known: ReadonlySet<Operation>, operation: Opera
   return { ...operation, change: { ...change, change: best } as Change };
 }
 
-/** Changes of the field that no removal takes away. */
+/** Returns the updates that no removal has canceled. */
 function notRemoved(known: ReadonlySet<Operation>): readonly Operation[] {
   const all = [...known];
   const removals = all.filter(({ change }) => change.type === 'remove');

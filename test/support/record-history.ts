@@ -1,4 +1,4 @@
-/** Records as real histories leave them: replicas that write and merge. Arbitrary garbage obeys no law. */
+/** Generates records by simulating replicas that write and merge, because arbitrary records wouldn't satisfy the invariants. */
 
 import fc from 'fast-check';
 import { decideWrite, type WriteIntent } from '../../src/core/causality/coordinated-write.ts';
@@ -14,7 +14,7 @@ import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
 
 export interface History {
   readonly policy: ConflictPolicy;
-  /** What three replicas hold at the end, and what was held on the way. Never empty. */
+  /** The final and intermediate records of three replicas. Never empty. */
   readonly records: readonly VersionedRecord[];
 }
 
@@ -37,7 +37,7 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
       kind: fc.constant('write' as const),
       at: replica,
       how: fc.constantFrom('context', 'overwrite', 'add-sibling'),
-      // 0: none. The others come again at other replicas: retries.
+      // 0 means no request ID. The other IDs recur on other replicas as retries.
       request: fc.integer({ min: 0, max: 4 }),
       value: fc.integer({ min: 0, max: 3 }),
     }),
@@ -47,7 +47,7 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('forget' as const), at: replica }) },
 );
 
-/** `retries`: whether writes carry request ids that come again. */
+/** If `retries` is true, writes carry request IDs that can repeat. */
 export function anyHistory(retries: boolean): fc.Arbitrary<History> {
   return fc
     .tuple(
@@ -71,7 +71,7 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
         const { how, request, value } = step;
         const context = contexts[step.at] as CausalContext;
         const intent: WriteIntent = {
-          // One body a request. 0 is a deletion.
+          // Each request has one body. 0 is a deletion.
           value:
             (retries && request > 0 ? request % 4 : value) === 0
               ? undefined
@@ -81,7 +81,7 @@ function played(policy: ConflictPolicy, steps: readonly Step[], retries: boolean
           expiry: value === 1 ? { kind: 'at', micros: 50 } : { kind: 'keep' },
           requestId: retries && request > 0 ? new Uint8Array(16).fill(request) : undefined,
         };
-        // Clocks that stand still for a while: equal times happen.
+        // The clock advances slowly, so that timestamps can tie.
         const tick = (after: number): number => Math.max(after + 1, Math.floor(time++ / 4));
         const bucket = { conflictPolicy: policy, siblingsMax: 100 };
         const decision = decideWrite(local, intent, { bucket, own: own(step.at), nowMicros: time, tick });

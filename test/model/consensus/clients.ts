@@ -1,4 +1,4 @@
-/** Clients that read and write the key, give up, and ask another node. */
+/** Clients that read and write the key, time out, and retry through other nodes. */
 
 import { newestOf, stateOf } from '../../../src/core/linearizable/key-agreement.ts';
 import type { KeyRequest } from '../../../src/core/linearizable/key-request.ts';
@@ -24,13 +24,12 @@ export class Clients {
     this.#clients = Array.from({ length: world.weather.clients }, () => ({ operation: undefined, seen }));
   }
 
-  /** Whether all operations of this run have ended. */
   get areDone(): boolean {
     const hasBegunAll = this.#operations.length >= this.#world.weather.operations;
     return hasBegunAll && this.#clients.every(({ operation }) => operation === undefined);
   }
 
-  /** Whether a write may still come that only its id tells from a new one. Deletions are kept for longer than such writes are under way. */
+  /** True if a write that is deduplicated only by its request ID may still arrive. Tombstones outlive such writes. */
   get hasWritesUnderWay(): boolean {
     return this.#operations.some(
       ({ hasId, condition, isOpen, underWay }) =>
@@ -111,12 +110,12 @@ export class Clients {
     messages.push(message);
     const isServed = (): boolean => messages.includes(message);
     operation.underWay.add({ isServed });
-    // It may reach two nodes. The client listens to the later one.
+    // A request may reach two nodes. The client accepts only the response to the later attempt.
     const mayRepeat = operation.hasId && operation.attempt < attemptsMax;
     if (mayRepeat && this.#world.chance(weather.twice)) this.#attempt(operation);
   }
 
-  /** `undefined`: the client never heard of an outcome. */
+  /** Ends the operation. An `undefined` result means that the client never learned the outcome. */
   #end(
     operation: ClientOperation,
     result: Extract<OperationResult, { readonly kind: 'answered' }> | undefined,
@@ -131,14 +130,14 @@ export class Clients {
     }
     const { isApplied, state } = result;
     client.seen = state;
-    // What was refused speaks of the last message alone: one sent before may still take effect.
+    // A rejection applies only to the last attempt. An earlier attempt may still take effect.
     const isUncertain = kind !== 'read' && !isApplied && attempt > 1 && condition !== 'revision';
     if (isUncertain) this.#history.add(operation, undefined, 0, calledAt, never);
     this.#history.add(operation, isApplied, state.write, isUncertain ? sentAt : calledAt, this.#world.step);
   }
 }
 
-/** A node carries out the request of a client. */
+/** Executes a client request on a node. */
 export function serveClient(
   world: World,
   { to: node, operation, attempt }: Extract<Message, { readonly kind: 'request' }>,
@@ -156,7 +155,7 @@ export function serveClient(
   else askLeader(world, node, operation, attempt, response);
 }
 
-/** Reads without the leader, if a majority agrees. */
+/** Reads without the leader if a majority agrees. */
 function readQuorum(
   world: World,
   node: Node,
@@ -213,7 +212,7 @@ function requestOf(
       condition === 'revision'
         ? { kind: condition, revision: seen.revision }
         : condition && { kind: condition },
-    // Where the store has a time the model has the number of the write.
+    // The model stores the write number in place of the expiration time.
     change: kind === 'read' ? undefined : () => ({ value, expiresAt: write }),
     mark: hasId && world.bug !== 'requests-in-memory' ? { id, body: write } : undefined,
     isRetry: attempt > 1 && world.bug !== 'forgotten-is-refused',
@@ -234,7 +233,7 @@ function resultOf(
     case 'forgotten':
       return { kind: 'forgotten' };
     case 'id-reused':
-      throw new Error('every write has an id of its own');
+      throw new Error('every write has a unique request ID');
     case 'failed':
       return undefined;
   }

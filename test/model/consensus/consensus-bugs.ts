@@ -1,46 +1,47 @@
 /**
- * Planted bugs of the model of linearizable keys: each leaves out one rule of the protocol. A model that catches nothing proves nothing, so each
- * bug must make some run fail. `README.md` says how many runs that takes.
+ * Planted bugs that each omit one rule of the protocol. Every bug must make some run fail. `README.md` lists how many runs that
+ * takes.
  */
 
 import type { Theme } from './weather.ts';
 
 export const consensusBugs = {
-  'lower-round-accepted': 'an owner takes writes of rounds below the one that it has promised',
-  'round-promised-twice': 'an owner promises one round to two processes',
-  'promise-not-stored': 'an owner forgets its promise in a crash',
-  'answered-before-stored': 'an owner answers before its disk has what the answer says',
-  'queue-not-shown': 'an owner shows what is on its disk, and not the writes on their way there',
-  'round-outlives-its-process': 'a process leads on in the round that the one before it had taken',
-  'refusal-ignored': 'a process leads on after an owner has refused its round, be it its own store',
-  'own-failure-ignored': 'a process leads on though its own store could not take a write',
-  'owners-not-asked': 'a new leader starts from what its own store holds',
-  'shown-before-agreed': 'a leader shows what a majority may not hold',
-  'settled-under-its-old-stamp': 'what a new leader finds on too few owners is written again as it was',
-  'round-not-confirmed': 'a leader that writes nothing answers without asking whether its round stands',
-  'newest-seen-is-read': 'a read without the leader answers the newest record, whoever holds it',
-  'repairs-ignore-promises': 'repairs bring records of rounds below the promised one',
-  'damage-taken-for-absence': 'an owner whose record is damaged says that it has none',
+  'lower-round-accepted': 'an acceptor accepts writes with a lower ballot than it promised',
+  'round-promised-twice': 'an acceptor promises the same ballot to two processes',
+  'promise-not-stored': 'an acceptor loses its promise in a crash',
+  'answered-before-stored': 'an acceptor responds before the state in its response is on disk',
+  'queue-not-shown': 'an acceptor reports the state on its disk and ignores queued writes',
+  'round-outlives-its-process': 'a restarted process keeps leading with the ballot of the previous process',
+  'refusal-ignored': 'a process keeps leading after an acceptor, possibly its own, rejects its ballot',
+  'own-failure-ignored': 'a process keeps leading after a write to its own store fails',
+  'owners-not-asked': 'a new leader reads only its own store',
+  'shown-before-agreed': 'a leader returns a record that a majority may not hold',
+  'settled-under-its-old-stamp':
+    'a new leader rewrites a record found on too few acceptors with its old version',
+  'round-not-confirmed': 'a leader that writes nothing responds without confirming its ballot',
+  'newest-seen-is-read': 'a leaderless read returns the newest record even if no majority holds it',
+  'repairs-ignore-promises': 'repairs install records with a lower ballot than the promised one',
+  'damage-taken-for-absence': 'an acceptor reports a corrupt record as absent',
   'damage-replaced-by-a-write':
-    'a write that was made before the damage was reported replaces the damaged record',
-  'lost-disk-votes': 'a node with a new disk votes as if it had promised and acknowledged nothing',
-  'older-layout-served': 'an owner serves calls that were placed by an older layout than its own',
-  'one-group-decides': 'while two groups of owners decide, only the new one is asked',
-  'switch-without-a-sweep': 'new owners decide alone before they hold every key',
-  'round-outlives-its-owners': 'a round goes on with owners that have not promised it',
-  'former-owners-keep-records': 'a change ends while former owners still hold records',
-  'collection-goes-on': 'deletions are collected while the owners change',
-  'deletion-shown-by-some': 'a deletion is collected when a majority has shown it',
-  'collected-in-its-own-round': 'a deletion is collected in the round in which it was written',
-  'floor-forgotten': 'a collected deletion leaves no revision behind',
-  'floor-not-handed-over': 'new owners are not told the floor',
-  'requests-in-memory': 'a leader remembers applied requests, and records do not',
-  'forgotten-is-refused': 'a retry that is too old to be remembered is refused like a new request',
+    'a write issued before the corruption was reported replaces the corrupt record',
+  'lost-disk-votes': 'a node with a new disk votes as if it had never promised or acknowledged anything',
+  'older-layout-served': 'an acceptor serves calls that were routed by an older layout than its own',
+  'one-group-decides': 'only the new acceptors are consulted during the joint phase',
+  'switch-without-a-sweep': 'the new acceptors take over before they hold every key',
+  'round-outlives-its-owners': 'a ballot stays in use with acceptors that never promised it',
+  'former-owners-keep-records': 'a change finishes while former acceptors still hold records',
+  'collection-goes-on': 'tombstones are collected during a membership change',
+  'deletion-shown-by-some': 'a tombstone is collected once only a majority has reported it',
+  'collected-in-its-own-round': 'a tombstone is collected under the ballot that wrote it',
+  'floor-forgotten': 'collecting a tombstone does not raise the revision floor',
+  'floor-not-handed-over': 'new acceptors do not receive the revision floor',
+  'requests-in-memory': 'applied requests are kept in the memory of the leader instead of in the record',
+  'forgotten-is-refused': 'a retry that is too old to be recognized is rejected like a new request',
 } as const;
 
 export type ConsensusBug = keyof typeof consensusBugs;
 
-/** What the runs are about that look for a bug, where it is too rare in others. */
+/** The scenario to use for each bug that is too rare in the other scenarios. */
 export const themesOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
   'lower-round-accepted': 'stragglers',
   'promise-not-stored': 'crashes',

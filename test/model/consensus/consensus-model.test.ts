@@ -4,7 +4,7 @@ import { runConsensusModel } from './consensus-model.ts';
 
 const runs = 1_200;
 const bugRuns = 400;
-/** Those that are found soonest. `npm run model -- --model consensus --measure` looks for all. */
+/** The bugs that are found fastest. `npm run model -- --model consensus --measure` covers all of them. */
 const soonFound: readonly ConsensusBug[] = [
   'damage-taken-for-absence',
   'round-promised-twice',
@@ -23,7 +23,7 @@ function traceOf(seed: number, bug?: ConsensusBug): string[] {
   return trace;
 }
 
-test(`${runs} random runs of a linearizable key keep every promise`, () => {
+test(`${runs} random runs of a linearizable key keep every guarantee`, () => {
   const counts = { rounds: 0, collected: 0, repaired: 0, changes: 0, quorumReads: 0 };
   for (let seed = 1; seed <= runs; seed++) {
     const run = runConsensusModel(seed);
@@ -31,17 +31,17 @@ test(`${runs} random runs of a linearizable key keep every promise`, () => {
     if (run.violation === undefined) continue;
     expect.fail(`seed ${seed}: ${run.violation}\n${traceOf(seed).join('\n')}`);
   }
-  // Runs in which little happens say nothing.
+  // Runs with little activity prove nothing.
   for (const [name, count] of Object.entries(counts)) expect(count, name).toBeGreaterThan(runs / 20);
 });
 
-test('a run is wholly determined by its seed', () => {
+test('the seed fully determines a run', () => {
   for (let seed = 1; seed <= 20; seed++) expect(traceOf(seed)).toEqual(traceOf(seed));
   expect(traceOf(1)).not.toEqual(traceOf(2));
 });
 
-test.for(soonFound)('%s is found', (bug) => {
+test.for(soonFound)('finds %s', (bug) => {
   for (let seed = 1; seed <= bugRuns; seed++)
     if (runConsensusModel(seed, bug).violation !== undefined) return;
-  expect.fail(`${bug} (${consensusBugs[bug]}) is not found in ${bugRuns} runs`);
+  expect.fail(`${bug} (${consensusBugs[bug]}) was not found in ${bugRuns} runs`);
 });

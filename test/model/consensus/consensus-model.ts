@@ -1,7 +1,6 @@
 /**
- * Random runs of one linearizable key, with the store's own decisions in the path: leaders that compete, messages that are lost, late and
- * doubled, processes that end with and without their disks, records that rot, owners that change, and clients that ask again. `README.md`
- * says what is checked, and what the model takes for granted.
+ * A randomized model of one linearizable key that runs Kindred's own decision logic. `README.md` describes the faults, the checks
+ * and the assumptions.
  */
 
 import { Clients, serveClient } from './clients.ts';
@@ -20,11 +19,11 @@ const messagesPerStep = 4;
 
 export interface ConsensusRun {
   readonly violation: 'not linearizable' | 'revision given twice' | undefined;
-  /** Runs in which little happens say nothing. */
+  /** Lets tests verify that the runs had enough activity. */
   readonly counts: Counts;
 }
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trace): ConsensusRun {
   const world = new World(seed, bug, trace);
   const history = new History();
@@ -49,7 +48,7 @@ export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trac
   return { violation: repeatedRevision === undefined ? undefined : 'revision given twice', counts };
 }
 
-/** What a node does of its own accord. */
+/** Performs a random background action on a node. */
 function act(world: World, node: Node, clients: Clients): void {
   const { random, weather, newestLayout } = world;
   const { held, waits, queue } = node;
@@ -64,7 +63,7 @@ function act(world: World, node: Node, clients: Clients): void {
     if (to !== undefined) repair(world, node, to);
     if (random.percent(20)) repairAll(world, node);
   }
-  // Somebody compares, and sends what he has.
+  // Anti-entropy makes a peer send its record.
   if (world.chance(weather.rot) && corruptRecord(world, node)) repair(world, random.pick(world.nodes), node);
   const { number, step, groups } = newestLayout;
   const mayBeFormer = step === 'tidy' && groups[0]?.includes(held.store) === false;
@@ -75,7 +74,7 @@ function act(world: World, node: Node, clients: Clients): void {
   if (waits.size > 0 && world.chance(weather.impatience)) endWait(node, random.pick([...waits]), undefined);
 }
 
-/** Any message may come next. */
+/** Delivers messages in random order. */
 function deliverSome(world: World, clients: Clients): void {
   const { messages, late, random, weather, step } = world;
   for (let at = late.length - 1; at >= 0; at--) {

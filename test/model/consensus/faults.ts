@@ -1,10 +1,10 @@
-/** Processes that end, disks that are lost, and records that rot. */
+/** Injects crashes, lost disks and corruption. */
 
 import { Leadership } from '../../../src/core/linearizable/leadership.ts';
 import { roundOf } from '../../../src/core/linearizable/stamp.ts';
 import { type Node, newOwner, recordText, type World } from './world.ts';
 
-/** Everything that was lost before has been made good: one loss at a time is taken for granted. */
+/** Returns true if every earlier loss has been repaired. The model assumes one loss at a time. */
 function isWhole({ newestLayout: { step, groups }, nodes }: World): boolean {
   const owners = groups[0] as readonly number[];
   return (
@@ -17,8 +17,8 @@ function isWhole({ newestLayout: { step, groups }, nodes }: World): boolean {
 export function crash(world: World, node: Node): void {
   const { bug, weather } = world;
   const { lead, disk } = node;
-  world.trace?.(`node ${node.index} ends`);
-  // What was queued for the disk is lost, and so are the answers that waited for it.
+  world.trace?.(`node ${node.index} crashes`);
+  // Queued disk writes are lost, along with the responses that were waiting for them.
   node.queue = [];
   if (bug === 'promise-not-stored') {
     disk.promise = { ...disk.promise, round: roundOf(disk.record?.stamp ?? 0), leader: undefined };
@@ -37,14 +37,14 @@ export function crash(world: World, node: Node): void {
   const store = bug === 'lost-disk-votes' ? disk.store : world.newStore();
   node.disk = newOwner(store);
   node.held = newOwner(store);
-  world.trace?.(`and its disk is lost: it has store ${store} now`);
+  world.trace?.(`the node also loses its disk and gets the new store ${store}`);
 }
 
-/** The node's record fails its checksum from now on. False: it has none, or something else is lost already. */
+/** Corrupts the node's record. Returns false if the node has no record or an earlier loss is still unrepaired. */
 export function corruptRecord(world: World, node: Node): boolean {
   const { record } = node.held;
   if (record === undefined || node.queue.length > 0 || !isWhole(world)) return false;
-  world.trace?.(`${recordText(record)} is damaged on node ${node.index}`);
+  world.trace?.(`${recordText(record)} is corrupted on node ${node.index}`);
   const corruption = world.bug === 'damage-taken-for-absence' ? 0 : world.newCorruption();
   for (const state of [node.held, node.disk]) Object.assign(state, { record: undefined, damage: corruption });
   return true;

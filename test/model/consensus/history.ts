@@ -1,4 +1,4 @@
-/** What clients were answered, and whether the operations could have happened one at a time. */
+/** Records the responses to clients and checks that they are linearizable. */
 
 import {
   checkLinearizable,
@@ -8,15 +8,15 @@ import {
 import type { ClientOperation } from './operations.ts';
 
 interface HistoryOperation extends Pick<ClientOperation, 'kind' | 'write' | 'condition' | 'seen'> {
-  /** `undefined`: nobody knows whether it was applied. */
+  /** `undefined` if the outcome is unknown. */
   readonly isApplied: boolean | undefined;
-  /** The number of the write whose effect was shown. */
+  /** The number of the write that the response reflected. */
   readonly shown: number;
 }
 
 export class History {
   readonly #operations: TimedOperation<HistoryOperation>[] = [];
-  /** Which writes are deletions. 0 is the state before all writes. */
+  /** The writes that are deletions. 0 is the initial state. */
   readonly #deletions = new Set([0]);
   /** The state is the number of the last write. */
   readonly #model: SequentialModel<number, HistoryOperation> = {
@@ -26,7 +26,7 @@ export class History {
     hash: (state) => state,
   };
 
-  /** `callMs`: the step from which on the operation may have happened. */
+  /** `callMs` is the earliest step at which the operation can have taken effect. */
   add(
     operation: ClientOperation,
     isApplied: boolean | undefined,
@@ -60,7 +60,7 @@ export class History {
     });
   }
 
-  /** `undefined`: the operation cannot have answered that in this state. */
+  /** Returns the next state, or `undefined` if the response is impossible in this state. */
   #after(
     state: number,
     { kind, write, condition, seen, isApplied, shown }: HistoryOperation,

@@ -1,4 +1,4 @@
-/** Which layout comes next. The store agrees on that in another way, which `test/model/growing` plays. */
+/** Chooses the next layout. `test/model/growing` models how a real cluster agrees on it. */
 
 import type { Layout, OwnerState, World } from './world.ts';
 
@@ -18,15 +18,15 @@ export function nextLayout(world: World): void {
     case 'both':
       if (swept === number) add(world, 'tidy', [groups.at(-1) as readonly number[]]);
       else if (groups.length > 1 && world.chance(weather.theme === 'returns' ? 0.5 : 0.05)) {
-        // Somebody takes the change back.
+        // An operator aborts the change.
         add(world, 'copy', [present]);
       }
       return;
     case 'tidy': {
-      // Who has the layout takes no record any more that was sent under an earlier one.
+      // A node that has this layout rejects records that were sent under an earlier one.
       const isDropped = ({ record, layout }: OwnerState): boolean =>
         record === undefined && layout === number;
-      // On the disk, too: otherwise a crash could bring the record back.
+      // Check the disk too, because a crash could otherwise bring the record back.
       const isClean = nodes.every(
         ({ held, disk }) => present.includes(held.store) || (isDropped(held) && isDropped(disk)),
       );
@@ -43,7 +43,7 @@ function add(world: World, step: Layout['step'], groups: Layout['groups']): void
   world.trace?.(`layout ${layouts.length - 1}: ${step}, ${groups.join(' and ')}`);
 }
 
-/** Somebody wants other nodes to own the key. */
+/** Requests a new replica set for the key. */
 export function wantOthers(world: World): void {
   const { nodes, weather, random, newestLayout } = world;
   const changesAll = weather.theme === 'handover' || weather.theme === 'returns';

@@ -1,4 +1,4 @@
-/** A node that leads: it carries out what the generators of `src/core/linearizable` ask for, and takes rounds. */
+/** The leader role, which acquires ballots and executes the steps yielded by the generators in `src/core/linearizable`. */
 
 import type { OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
 import {
@@ -27,12 +27,12 @@ type Shown = readonly ShownState[] | undefined;
 export interface Query {
   readonly call: (owner: number) => OwnerCall | PromiseCall;
   readonly record?: LinearizableRecord;
-  /** Which answers are enough: see `hasEnough`. */
+  /** The responses required. See `hasEnough`. */
   readonly needs: Parameters<typeof hasEnough>[0];
   readonly isForced?: boolean;
 }
 
-/** Asks all owners, the node's own store first. `end` is called once, unless the process ends before. */
+/** Calls all acceptors, starting with the node's own store. Calls `end` once, unless the process crashes first. */
 export function askOwners(
   world: World,
   node: Node,
@@ -65,12 +65,14 @@ export function askOwners(
     if (message.to !== node) world.send(message);
     else if (call(message.store).kind !== 'write' || !world.chance(world.weather.readErrors))
       serveCall(world, message);
-    // What its own store holds is not the newest of this round any more.
+    // The leader's own store no longer has the latest record of this ballot.
     else if (world.bug !== 'own-failure-ignored') node.lead = undefined;
   }
 }
 
-/** Has the node do something for the key as its leader. `undefined`: it does not lead, and could not take a round. */
+/**
+ * Runs an operation on the key as its leader. The result is `undefined` if the node isn't the leader and can't acquire a ballot.
+ */
 export function lead<Result>(
   world: World,
   node: Node,
@@ -87,7 +89,7 @@ export function lead<Result>(
   }
 }
 
-/** The node asks the owners for the next round. */
+/** Asks the acceptors to promise the next ballot. */
 export function takeRound(world: World, node: Node, end?: (lead: Leadership | undefined) => void): void {
   const { groups } = world.layoutOf(node);
   const { store, promise } = node.held;
@@ -105,13 +107,13 @@ export function takeRound(world: World, node: Node, end?: (lead: Leadership | un
       return;
     }
     world.counts.rounds++;
-    world.trace?.(`node ${node.index} leads in round ${round}: ${groups.join(' and ')}`);
+    world.trace?.(`node ${node.index} leads with ballot ${round}: ${groups.join(' and ')}`);
     node.lead = new Leadership(round, groups, { requestsMax: world.weather.requestsKept });
     end?.(node.lead);
   });
 }
 
-/** What the node knows as the leader, if its round still counts. */
+/** Returns the node's leader state if its ballot is still valid. */
 function presentLead(world: World, node: Node): Leadership | undefined {
   const { lead: present, held } = node;
   if (present === undefined) return undefined;
@@ -144,7 +146,7 @@ function execute<Result>(
     }
     const call = step.value;
     const responded = (responses: Shown): void => {
-      // What a majority has taken is decided, whatever has become of the round.
+      // A write that a majority accepted is committed, even if the ballot has since been superseded.
       const counts = call.kind === 'write' || presentLead(world, node) === present;
       goOn(counts ? responses : undefined);
       if (call.kind !== 'write') return;
@@ -156,7 +158,7 @@ function execute<Result>(
   goOn(undefined);
 }
 
-/** As the store does it, but for the planted bugs. */
+/** Mirrors the real implementation, except for the planted bugs. */
 function executeCall(
   world: World,
   node: Node,

@@ -1,4 +1,4 @@
-/** What nodes do for the key when no client asks. */
+/** Background work on the key. */
 
 import {
   collectDeletion,
@@ -14,7 +14,7 @@ import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
 import type { Message, Node, World } from './world.ts';
 
-/** The leader collects the key if it is deleted. */
+/** Makes the leader collect the key's tombstone, if it has one. */
 export function collect(world: World, node: Node, clients: Clients): void {
   if (node.lead === undefined) return;
   const mayCollect = (present: Leadership, deletion: LinearizableRecord): boolean => {
@@ -32,7 +32,7 @@ export function collect(world: World, node: Node, clients: Clients): void {
   );
 }
 
-/** While two groups of owners decide, the node makes sure that both hold the key. */
+/** Ensures that both replica sets hold the key during the joint phase. */
 export function handOver(world: World, node: Node): void {
   const { number, step } = world.layoutOf(node);
   if (step !== 'both') return;
@@ -45,7 +45,7 @@ export function handOver(world: World, node: Node): void {
   });
 }
 
-/** An owner sends its record to another, as repairs and hints do. */
+/** Sends an acceptor's record to another node, as repairs and hints do. */
 export function repair(world: World, node: Node, to: Node): void {
   const { record, layout } = node.held;
   if (record === undefined) return;
@@ -60,21 +60,24 @@ export function repair(world: World, node: Node, to: Node): void {
   });
 }
 
-/** The leader looks whether an owner lacks the record. It does not ask next owners that only copy, and writes it again for them. */
+/**
+ * Makes the leader repair acceptors that lack the record. In the copy phase it can't query the new acceptors, so it always
+ * rewrites.
+ */
 export function repairAll(world: World, node: Node): void {
   if (node.lead === undefined) return;
   const isCopying = world.layoutOf(node).step === 'copy';
   lead(world, node, isCopying ? (led, key) => rewriteRecord(led, key) : repairRecord, () => undefined);
 }
 
-/** An owner that the node knows, or one that copies what they hold. */
+/** Picks a random acceptor from the node's layout, or a node that is copying from those acceptors. */
 export function anyOwner(world: World, node: Node): Node | undefined {
   const { step, groups } = world.layoutOf(node);
   if (step === 'copy' && world.random.percent(50)) return world.nodes[world.random.pick(world.wanted)];
   return world.nodeWith(world.random.pick(allOwners(groups)));
 }
 
-/** A damaged owner tells a node of its damage. */
+/** Reports an acceptor's corrupt record to a random node. */
 export function report(world: World, { held }: Node): void {
   const { store: owner, damage: corruption } = held;
   if (corruption > 0)

@@ -1,10 +1,10 @@
-/** What clients ask of the key, and what they hear. */
+/** Client operations and their results. */
 
 import type { Condition } from '../../../src/core/linearizable/key-request.ts';
 
-/** What a client has seen of the key last. */
+/** The latest state of the key that a client has seen. */
 export interface Seen {
-  /** The number of the write whose effect it saw. */
+  /** The number of the write that produced this state. */
   readonly write: number;
   readonly revision: number;
 }
@@ -12,20 +12,20 @@ export interface Seen {
 export interface ClientOperation {
   readonly client: Client;
   readonly kind: 'read' | 'put' | 'delete';
-  /** Counts writes from 1, and names what they wrote. 0: of reads. */
+  /** The write's number, starting at 1, which also serves as its value. 0 for reads. */
   readonly write: number;
   readonly condition: Exclude<Condition['kind'], 'value'> | undefined;
-  /** What a condition on the revision is about. */
+  /** The state that a revision condition refers to. */
   readonly seen: Seen;
-  /** Whether the client gives the write an id, and may send it again. */
+  /** Whether the write has a request ID, which lets the client retry it. */
   readonly hasId: boolean;
-  /** The step of the call, and of its last message. */
+  /** The steps at which the operation started and its last attempt was sent. */
   readonly calledAt: number;
   sentAt: number;
-  /** Counts messages. The client listens to answers to the last one only. */
+  /** The number of attempts. The client accepts only the response to the last one. */
   attempt: number;
   isOpen: boolean;
-  /** Messages on their way to a node, or being served there by a process that still runs. */
+  /** The attempts that are in transit or being served by a live process. */
   readonly underWay: Set<{ readonly isServed: () => boolean }>;
 }
 

@@ -1,4 +1,4 @@
-/** An owner of the key: it carries out what `acceptor.ts` decides, and answers when its disk has it. */
+/** The acceptor role, which executes the decisions of `acceptor.ts` and responds once they are on disk. */
 
 import {
   type HeldRecord,
@@ -22,9 +22,9 @@ import {
 export function serveCall(world: World, message: CallMessage): void {
   const { to: node, store, layout, call } = message;
   const { held } = node;
-  // The call was meant for a store that is lost.
+  // The call was addressed to a lost store.
   if (store !== held.store) return;
-  // The owner asks for the newer layout, and then serves the call.
+  // The acceptor fetches the newer layout before it serves the call.
   if (layout > held.layout) world.change(node, { layout });
   if (layout < held.layout && world.bug !== 'older-layout-served') {
     reply(world, message, { kind: 'wrong-layout', layout: held.layout }, held);
@@ -36,10 +36,10 @@ export function serveCall(world: World, message: CallMessage): void {
   }
   const shown = world.bug === 'queue-not-shown' && call.kind === 'read' ? { ...node.disk } : { ...held };
   const { response: answer, promise, change } = decide(world, message);
-  // First of all, because a crash may cut the queue anywhere.
+  // Queue the promise first, because a crash can truncate the queue at any point.
   if (promise !== held.promise) world.change(node, { promise });
   if (change === 'remove') {
-    world.trace?.(`node ${node.index} forgets ${recordText(held.record)}`);
+    world.trace?.(`node ${node.index} drops ${recordText(held.record)}`);
     world.counts.collected++;
     world.change(node, { record: undefined });
   }
@@ -63,7 +63,7 @@ function servePromise(world: World, message: CallMessage, { round, leader }: Pro
   );
 }
 
-/** As the store decides, but for the planted bugs. */
+/** Mirrors the real implementation, except for the planted bugs. */
 function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecision {
   const { held } = to;
   const { promise, record, damage: corruption } = held;
@@ -73,7 +73,7 @@ function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecis
       : record === undefined
         ? { kind: 'absent' }
         : { kind: 'found', stamp: record.stamp };
-  if (call.kind === 'promise') throw new Error('a promise is not about a key');
+  if (call.kind === 'promise') throw new Error('a promise does not refer to a key');
   if (call.kind === 'write' || call.kind === 'copy') {
     const ignoresPromise =
       isForced || bug === (call.kind === 'copy' ? 'repairs-ignore-promises' : 'lower-round-accepted');
@@ -87,7 +87,7 @@ function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecis
   return bug === 'floor-forgotten' && call.kind === 'remove' ? { ...decision, promise } : decision;
 }
 
-/** The answer leaves when the disk has all that was queued before it. */
+/** Sends the response once all earlier queued writes are on disk. */
 function reply(world: World, message: CallMessage, answer: Response, state: OwnerState): void {
   const { to: node, from, process, wait } = message;
   if (wait === undefined) return;

@@ -1,4 +1,4 @@
-/** Answers of owners, and those who wait for them. */
+/** Collects the responses of acceptors for waiting callers. */
 
 import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
 import type { Message, Node, Wait, World } from './world.ts';
@@ -35,7 +35,7 @@ function count(node: Node, wait: Wait, shown: ShownState): void {
   if (isEnough((owner) => responded.has(owner))) endWait(node, wait, wait.shown);
 }
 
-/** `undefined`: whoever waits gives up. */
+/** `shown` is `undefined` if the caller times out. */
 export function endWait(node: Node, wait: Wait, shown: readonly ShownState[] | undefined): void {
   if (node.waits.delete(wait)) wait.end(shown);
 }

@@ -1,4 +1,4 @@
-/** What one run is about, and how much goes wrong in it. */
+/** The scenario and fault rates of one run. */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 
@@ -8,63 +8,63 @@ export type Theme =
   | 'deletions'
   | 'moves'
   | 'damage'
-  /** Processes end all the time, while others take rounds. */
+  /** Processes crash frequently while others acquire ballots. */
   | 'crashes'
-  /** Nodes do not reach each other for a while, and clients reach all. */
+  /** Nodes are temporarily partitioned, but clients can reach all of them. */
   | 'cuts'
-  /** All owners change, again and again, and little else goes wrong. */
+  /** The whole replica set changes repeatedly, with few other faults. */
   | 'handover'
-  /** The same, and changes are often taken back half-way. */
+  /** Like `handover`, but changes are often aborted halfway. */
   | 'returns'
-  /** Writes reach few owners, and are copied about. */
+  /** Writes reach few acceptors and then spread through repair. */
   | 'repairs'
-  /** Deletions, and messages that come very late. */
+  /** Deletions combined with very late messages. */
   | 'stragglers';
 
-/** Numbers from 0 to 1 are the chance of something in a step, or of each message. */
+/** Rates from 0 to 1 are probabilities per step or per message. */
 export interface Weather {
   readonly theme: Theme;
   readonly nodes: number;
-  /** Owners of the key. */
+  /** The number of acceptors. */
   readonly copies: number;
   readonly clients: number;
   readonly operations: number;
-  /** A client begins its next operation. */
+  /** A client starts its next operation. */
   readonly pace: number;
   readonly loss: number;
-  /** A node does not reach another one, or none, from now on. */
+  /** A node is partitioned from one peer or from all of them. */
   readonly cuts: number;
   readonly twice: number;
-  /** A message is passed over for a younger one. */
+  /** A newer message overtakes an older one. */
   readonly slow: number;
-  /** Somebody who waits gives up. */
+  /** A waiting caller times out. */
   readonly impatience: number;
   readonly crashes: number;
-  /** Of crashes. */
+  /** The fraction of crashes that lose the disk. */
   readonly disksLost: number;
-  /** What is queued for a disk stays in the queue. */
+  /** Queued disk writes are delayed. */
   readonly diskLag: number;
-  /** The disk of a leader cannot be read when it writes, and so its own store does not take the record. */
+  /** A read error makes the leader's own store fail a write. */
   readonly readErrors: number;
-  /** A node takes a round though nobody asks it to. */
+  /** A node acquires a ballot without a client request. */
   readonly restless: number;
   readonly moves: number;
   readonly collections: number;
   readonly repairs: number;
   readonly rot: number;
-  /** A damaged owner tells somebody of its damage. */
+  /** An acceptor reports its corrupt record. */
   readonly reports: number;
-  /** A node hears of a new layout by itself. */
+  /** A node learns of a new layout in the background. */
   readonly news: number;
-  /** Of requests: go to the leader. */
+  /** The fraction of requests that go to the leader. */
   readonly steady: number;
-  /** Of reads: do without the leader where they can. */
+  /** The fraction of reads that try to bypass the leader. */
   readonly quorumReads: number;
-  /** Requests that a record remembers. With 1, only requests with a revision are sent again. */
+  /** The number of requests that a record remembers. If it is 1, clients retry only requests with a revision. */
   readonly requestsKept: number;
 }
 
-/** The store remembers 32. */
+/** Matches the real limit. */
 const allRequests = 32;
 
 const calm: Partial<Weather> = { crashes: 0, moves: 0, steady: 0.9 };
@@ -81,7 +81,7 @@ const movingAll: Partial<Weather> = {
   },
 };
 
-/** What runs about one thing have of their own. */
+/** The overrides for each scenario. */
 const themes: Readonly<Record<Theme, Partial<Weather>>> = {
   all: {},
   races: { pace: 0.3 },
@@ -141,14 +141,14 @@ export function drawWeather(random: SeededRandom, wanted: Theme | undefined): We
     ...any,
     ...themes[any.theme],
   };
-  // A majority of two is both, so nothing goes on when one has lost its disk.
+  // With two acceptors, a majority needs both, so a lost disk would block all progress.
   const disksLost = copies > 2 ? any.disksLost : 0;
   return { ...any, disksLost, ...themes[any.theme], nodes };
 }
 
 function drawAny(random: SeededRandom, theme: Theme): Omit<Weather, 'nodes'> {
   const part = (): number => random.below(1_000_000) / 1_000_000;
-  /** Nothing in some runs, up to `most` in the others. */
+  /** Returns a rate of up to `most` in `percent` percent of runs, and 0 otherwise. */
   const some = (percent: number, most: number): number => (random.percent(percent) ? part() * most : 0);
   return {
     theme,

@@ -1,4 +1,4 @@
-/** The state of one run: nodes with their disks, the messages under way, and the layouts that there have been. */
+/** The state of one run: nodes, disks, in-flight messages and the sequence of layouts. */
 
 import type { OwnerCall, OwnerResponse } from '../../../src/core/linearizable/acceptor.ts';
 import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
@@ -15,40 +15,39 @@ import { type ConsensusBug, themesOfBugs } from './consensus-bugs.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';
 import { drawWeather, type Weather } from './weather.ts';
 
-/** Who owns the key. Layouts are one agreed sequence, and this one has the number `number`. */
+/** The key's acceptors. All nodes agree on one numbered sequence of layouts. */
 export interface Layout {
   readonly number: number;
   readonly step: 'settled' | 'copy' | 'both' | 'tidy';
   readonly groups: OwnerGroups;
 }
 
-/** What an owner holds. */
 export interface OwnerState {
-  /** The replica id of its store. */
+  /** The replica ID of the acceptor's store. */
   readonly store: number;
-  /** The number of the layout that it serves by. */
+  /** The number of the acceptor's current layout. */
   layout: number;
   promise: PartitionPromise;
   record: LinearizableRecord | undefined;
-  /** See `HeldRecord`. 0: none. */
+  /** See `HeldRecord`. 0 means no corruption. */
   damage: number;
 }
 
-/** A change on its way to the disk, and what happens when it is there. */
+/** A pending disk write and its completion callback. */
 interface QueuedChange {
   readonly change: Partial<OwnerState>;
   readonly stored: (() => void) | undefined;
 }
 
-/** Somebody who has asked the owners, and waits for their answers. */
+/** A caller that is waiting for responses from the acceptors. */
 export interface Wait {
-  /** The store of each owner that has answered as it was asked to. */
+  /** The stores of the acceptors that responded successfully. */
   readonly answered: Set<number>;
   readonly shown: ShownState[];
   readonly isEnough: (has: (owner: number) => boolean) => boolean;
-  /** Whether an owner with a damaged record has answered. */
+  /** Whether a response from an acceptor with a corrupt record counts. */
   readonly countsCorrupt: boolean;
-  /** The wait is for a write of this key to end. Nobody was asked. */
+  /** Set if the caller is waiting for a write of this key to finish instead of for responses. */
   readonly key: LedKey | undefined;
   /** Called once. */
   readonly end: (shown: readonly ShownState[] | undefined) => void;
@@ -57,18 +56,18 @@ export interface Wait {
 export interface Node {
   readonly index: number;
   isUp: boolean;
-  /** Counts its processes. */
+  /** Incremented on each restart. */
   process: number;
-  /** What the process goes by: what is on the disk, and what is queued for it. */
+  /** The process's view of its state, including queued disk writes. */
   held: OwnerState;
   disk: OwnerState;
   queue: QueuedChange[];
   lead: Leadership | undefined;
   isTakingRound: boolean;
-  /** The greatest round that it has heard of. */
+  /** The highest ballot that the node has seen. */
   greatestRound: number;
   waits: Set<Wait>;
-  /** Requests that it has applied. For a planted bug. */
+  /** The requests that the node has applied. Used only by a planted bug. */
   remembered: Set<number>;
 }
 
@@ -78,28 +77,28 @@ export interface PromiseCall {
   readonly leader: Leader;
 }
 
-/** What an owner is asked, and by whom. */
+/** A request to an acceptor. */
 export interface CallMessage {
   readonly kind: 'call';
   readonly from: Node;
   readonly process: number;
   readonly to: Node;
-  /** The store that the call is meant for. */
+  /** The destination store. */
   readonly store: number;
-  /** The layout by which it was placed. */
+  /** The layout that routed the call. */
   readonly layout: number;
   readonly call: OwnerCall | PromiseCall;
-  /** With a write. */
+  /** Set only for writes. */
   readonly record: LinearizableRecord | undefined;
-  /** `undefined`: nobody waits for an answer. */
+  /** `undefined` if no response is expected. */
   readonly wait: Wait | undefined;
-  /** For a planted bug: taken whatever was promised. */
+  /** Makes the acceptor ignore its promise. Used only by a planted bug. */
   readonly isForced: boolean;
 }
 
 export type Response =
   | OwnerResponse
-  /** The owner serves by this newer layout. */
+  /** The acceptor has this newer layout. */
   | { readonly kind: 'wrong-layout'; readonly layout: number };
 
 export type Message =
@@ -129,15 +128,15 @@ export type Message =
 export type Trace = (line: string) => void;
 
 export interface Counts {
-  /** Rounds that were taken. */
+  /** Ballots acquired. */
   rounds: number;
-  /** Deletions that an owner has forgotten. */
+  /** Tombstones collected by an acceptor. */
   collected: number;
-  /** Damaged records that were written again. */
+  /** Corrupt records rewritten. */
   repaired: number;
-  /** Changes of owners that were completed. */
+  /** Membership changes completed. */
   changes: number;
-  /** Reads that needed no leader. */
+  /** Reads served without the leader. */
   quorumReads: number;
 }
 
@@ -150,18 +149,18 @@ export class World {
   readonly layouts: Layout[];
   readonly counts: Counts = { rounds: 0, collected: 0, repaired: 0, changes: 0, quorumReads: 0 };
   readonly messages: Message[] = [];
-  /** Messages that come only at a later step. */
+  /** Messages delayed until a later step. */
   readonly late: { readonly at: number; readonly message: Message }[] = [];
-  /** By revision, the number of the write that has it. 0: the key was never written. */
+  /** Maps each revision to its write number. 0 means that the key was never written. */
   readonly writeOf: Map<number, number> = new Map([[0, 0]]);
-  /** Two writes have this revision. */
+  /** A revision that was assigned to two writes. */
   repeatedRevision: number | undefined;
-  /** Under the layout with this number every owner holds what it must hold. */
+  /** The number of the layout under which every acceptor has the data that it needs. */
   swept = 0;
-  /** The nodes that are to own the key. */
+  /** The target replica set. */
   wanted: readonly number[];
   step = 0;
-  /** `other` missing: `one` reaches nobody. */
+  /** The current network partition. If `other` is undefined, `one` is isolated from all nodes. */
   #cut: { readonly one: Node; readonly other: Node | undefined } | undefined;
   #stores: number;
   #damages = 0;
@@ -178,12 +177,12 @@ export class World {
     this.layouts = [{ number: 0, step: 'settled', groups: [this.wanted.map((index) => index + 1)] }];
   }
 
-  /** True with this probability, from 0 to 1. */
+  /** Returns true with the given probability, from 0 to 1. */
   chance(probability: number): boolean {
     return this.random.next() < probability * 0x1_0000_0000;
   }
 
-  /** The message may be lost here, or come twice. */
+  /** Sends a message, which may be lost or duplicated. */
   send(message: Exclude<Message, { readonly kind: 'request' | 'response' }>): void {
     const { loss, twice, theme } = this.weather;
     if (message.kind === 'call' && message.call.kind === 'write' && theme === 'stragglers') {
@@ -199,12 +198,11 @@ export class World {
     return this.layouts.at(-1) as Layout;
   }
 
-  /** The layout that a node serves by. */
   layoutOf({ held }: Node): Layout {
     return this.layouts[held.layout] as Layout;
   }
 
-  /** Two nodes, or one and all others, reach each other no more, or all do again. */
+  /** Partitions two nodes, isolates one node, or heals the partition. */
   changeCut(): void {
     const { cuts } = this.weather;
     if (this.#cut !== undefined) {
@@ -223,14 +221,14 @@ export class World {
     return (from === one && to === (other ?? to)) || (to === one && from === (other ?? from));
   }
 
-  /** A write with this revision is on its way to the owners. */
+  /** Records that a write with this revision was sent to the acceptors. */
   noteRevision(revision: number, write: number): void {
     const known = this.writeOf.get(revision);
     if (known !== undefined && known !== write) this.repeatedRevision ??= revision;
     this.writeOf.set(revision, write);
   }
 
-  /** `undefined`: the store is lost. */
+  /** Returns `undefined` if the store is lost. */
   nodeWith(store: number): Node | undefined {
     return this.nodes.find(({ held }) => held.store === store);
   }
@@ -243,14 +241,14 @@ export class World {
     return ++this.#damages;
   }
 
-  /** Queues a change for the node's disk, and does `stored` when it is there. The node goes by it at once. */
+  /** Applies a change in memory immediately, queues it for the disk, and calls `stored` once it is durable. */
   change(node: Node, change: Partial<OwnerState>, stored?: () => void): void {
     Object.assign(node.held, change);
     node.queue.push({ change, stored });
     if (!this.chance(this.weather.diskLag)) this.flush(node, node.queue.length);
   }
 
-  /** Brings the oldest changes to the disk. */
+  /** Writes the oldest queued changes to disk. */
   flush(node: Node, count: number): void {
     const flushed = node.queue.splice(0, count);
     for (const { change } of flushed) Object.assign(node.disk, change);
@@ -278,10 +276,9 @@ function newNode(index: number, owner: OwnerState): Node {
   };
 }
 
-/** The name of the only key. */
 export const keyName = 'key';
 
-/** For traces. */
+/** Formats a record for traces. */
 export function recordText(record: LinearizableRecord | undefined): string {
   if (record === undefined) return 'nothing';
   const what = record.value === undefined ? 'deletion' : 'value';

@@ -1,4 +1,4 @@
-/** Which map a node wants next, and when a node may leave the cluster. */
+/** Computes the next cluster map, and decides when a node may leave. */
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
@@ -7,10 +7,10 @@ import { crash } from './faults.ts';
 import { isUsable, type Node, type World } from './world.ts';
 
 const changesMax = 3;
-/** Fewer nodes than that would leave too little choice of owners. */
+/** Fewer nodes would leave too few choices of replicas. */
 const nodesMin = 5;
 
-/** `undefined`: the map stays as it is for now. */
+/** Returns `undefined` if the map should not change yet. */
 export function nextMap(world: World, map: ClusterMap): ClusterMap | undefined {
   const { random, bug } = world;
   const { owners, next } = map;
@@ -32,7 +32,7 @@ export function nextMap(world: World, map: ClusterMap): ClusterMap | undefined {
     return bug === 'naive-change' ? follow('settled', planned) : follow('copy', owners, planned);
   }
   if (map.step === 'copy') {
-    // Now and then an operator aborts the change.
+    // An operator occasionally aborts the change.
     if (random.percent(4)) return follow('settled', owners);
     return random.percent(50) ? follow('both', owners, next) : undefined;
   }
@@ -40,14 +40,14 @@ export function nextMap(world: World, map: ClusterMap): ClusterMap | undefined {
   return random.percent(4) ? follow('copy', owners, next) : undefined;
 }
 
-/** What each node says of its hints when a change ends. */
+/** Returns the hint progress that each node reports when a change finishes. */
 function settledHints({ nodes, bug }: World): ClusterMap['settled'] {
   const settledOf = ({ epoch, hints }: Node): number =>
     bug === 'kept-hints-ignored' ? epoch : Math.min(epoch, ...hints.map((hint) => hint.epoch - 1));
   return new Map(nodes.map((node) => [node.id, settledOf(node)]));
 }
 
-/** Whether enough new owners have finished their comparisons under this map. */
+/** Returns true if enough new replicas have finished anti-entropy under this map. */
 function haveFinished(world: World, map: ClusterMap, next: readonly Owners[]): boolean {
   const { bug, mayLoseDisk } = world;
   const since = bug === 'early-comparison' ? map.number - 1 : map.number;
@@ -60,7 +60,7 @@ function haveFinished(world: World, map: ClusterMap, next: readonly Owners[]): b
   });
 }
 
-/** Owners of each key after the change. Nodes that do not own the key yet come first. */
+/** Chooses each key's replicas after the change, preferring nodes that don't hold the key yet. */
 function planOwners(world: World, present: readonly Owners[]): readonly Owners[] {
   const { random } = world;
   const usable = world.nodes.filter(isUsable).map(({ id }) => id);
@@ -78,7 +78,10 @@ function planOwners(world: World, present: readonly Owners[]): readonly Owners[]
   });
 }
 
-/** Mostly present deciders that own keys, because other nodes may leave. Now and then anybody, also with a new disk. */
+/**
+ * Usually picks current voters that hold keys, because other nodes may leave. Occasionally picks any node, even one with a new
+ * disk.
+ */
 function nextVoters(
   world: World,
   { deciders: voters }: ClusterMap,
@@ -98,7 +101,7 @@ function nextVoters(
     .map(({ node: { id, store } }) => ({ node: id, store }));
 }
 
-/** A node that the map names no more ends when it has handed over all that it holds. */
+/** Shuts down a node that is no longer in the map, once it has transferred all its data. */
 export function leave(world: World, node: Node): void {
   const { id, map, records, hints } = node;
   if (map.number < 2 || map.step !== 'settled' || map !== world.newestMap) return;

@@ -1,7 +1,7 @@
 /**
- * Remembers what clients were told, and says when the cluster breaks a promise. It knows everything at once, as no node does.
+ * Records the responses to clients and reports violations. Unlike a node, the checker sees the global state.
  *
- * A disk that is lost excuses what only that disk held. Writes at ONE and ANY are then looked for at the end only.
+ * Data that existed only on a lost disk is exempt. In runs that may lose a disk, writes at ONE and ANY are checked only at the end.
  */
 
 import type { ClusterMap } from './cluster-map.ts';
@@ -16,28 +16,28 @@ export interface GrowingViolation {
   readonly detail: string;
 }
 
-/** The levels that owners answer. At ANY a hint is enough. */
+/** The levels that need responses from replicas. At ANY, a hint is enough. */
 export type OwnerLevel = 'one' | 'quorum' | 'all';
 type WriteLevel = OwnerLevel | 'any';
 
-/** What a read must show, settled when it begins. Bits of writes. */
+/** The writes that a read must reflect, as bit sets fixed when the read starts. */
 export interface ReadPromise {
   readonly mustKnow: number;
   readonly shownBefore: number;
   readonly deleted: number;
 }
 
-/** Bits of writes, of one key. */
+/** Bit sets of one key's writes. */
 interface KeyHistory {
   readonly acknowledged: Record<WriteLevel, number>;
-  /** By reads from QUORUM upwards. */
+  /** Returned by reads at QUORUM or higher. */
   shown: number;
   deleted: number;
-  /** Collected with their deletions. */
+  /** Collected along with their tombstones. */
   collected: number;
-  /** On the disk that was lost. */
+  /** Stored on the lost disk. */
   excused: number;
-  /** Deletions on that disk. */
+  /** Deletions stored on the lost disk. */
   excusedDeletions: number;
 }
 
@@ -57,22 +57,22 @@ export class Evaluator {
     }));
   }
 
-  /** A node serves by this map from now on. */
+  /** Records that a node has adopted this map. */
   mapDecided(map: ClusterMap): void {
     const known = this.#maps.get(map.number);
     if (known === undefined) this.#maps.set(map.number, map);
     else if (known !== map) this.#report('two maps with one number', `map ${map.number}`);
   }
 
-  /** `deletes`: the values that the write deletes. */
+  /** `deletes` is the set of values that the write deletes. */
   writeAcknowledged(key: number, level: WriteLevel, bit: number, deletes: number): void {
     const history = this.#history(key);
     history.acknowledged[level] |= bit;
-    // A deletion at ONE may be unknown to the next reader.
+    // The next read may miss a deletion at ONE.
     if (level !== 'one') history.deleted |= deletes;
   }
 
-  /** Levels promise that a read sees a write when the two must share a replica. */
+  /** A read is guaranteed to see a write if their consistency levels force them to share a replica. */
   promiseTo(key: number, level: OwnerLevel): ReadPromise {
     const { acknowledged, shown, deleted } = this.#history(key);
     const { one, quorum, all } = acknowledged;
@@ -91,7 +91,7 @@ export class Evaluator {
     history.shown |= response.seen;
   }
 
-  /** What every read at this level must know now, unless it was collected. */
+  /** Returns the uncollected writes that every read at this level must reflect. */
   mustBeRead(key: number, level: OwnerLevel): number {
     const { mustKnow, shownBefore } = this.promiseTo(key, level);
     return (level === 'one' ? mustKnow : mustKnow | shownBefore) & ~this.#history(key).collected;
@@ -113,7 +113,7 @@ export class Evaluator {
     history.excusedDeletions |= record.seen & ~record.live;
   }
 
-  /** `left`: all that any node still holds of the key. */
+  /** `left` is the merge of every node's record of the key. */
   atTheEnd(key: number, left: HeldRecord): void {
     const { acknowledged, collected, excused, deleted, excusedDeletions } = this.#history(key);
     const { any, one, quorum, all } = acknowledged;

@@ -1,4 +1,4 @@
-/** Writes and reads of clients, as the node that coordinates each of them carries it out. */
+/** The coordinator's handling of client reads and writes. */
 
 import { assert } from '../../../src/core/assert.ts';
 import {
@@ -22,7 +22,7 @@ import {
   type WriteRequest,
 } from './world.ts';
 
-/** A write is a bit of a 32-bit number. */
+/** Each write is one bit of a 32-bit number. */
 const writesMax = 30;
 
 export function startWrite(world: World, coordinator: Node): void {
@@ -35,7 +35,7 @@ export function startWrite(world: World, coordinator: Node): void {
   const held = coordinator.records[key] ?? nothingHeld;
   const isDeletion = random.percent(25) && isOwner(coordinator.map, key, coordinator.id);
   if (!isDeletion && random.percent(6)) {
-    // At ANY, with no owner in reach: the hint is all that there is.
+    // At ANY with no reachable replica, the hint is the only copy.
     const epoch = ++coordinator.epoch;
     coordinator.hints.push({ key, epoch, record: { seen: bit, live: bit }, delivery: undefined });
     world.hinted[key]?.push({ node: coordinator, bit, epoch });
@@ -43,7 +43,7 @@ export function startWrite(world: World, coordinator: Node): void {
     world.trace?.(`${coordinator.id} keeps a hint of write ${number} of key ${key}`);
     return;
   }
-  // A deletion supersedes what its coordinator holds, and what its client has written at ANY, wherever that is.
+  // A deletion supersedes the coordinator's record and the client's own writes at ANY, wherever those are stored.
   const known = random.percent(50)
     ? (world.hinted[key] ?? []).reduce((bits, hinted) => bits | hinted.bit, 0)
     : 0;
@@ -90,7 +90,7 @@ function newRequest(coordinator: Node, key: number, level: OwnerLevel): NewReque
   return { coordinator, key, level, map: coordinator.map, attempt: 0, groups: [], isOver: false };
 }
 
-/** Places the request by the map that its coordinator has now. Answers from before count no more. */
+/** Routes the request by the coordinator's current map, and discards earlier responses. */
 export function placeAnew(world: World, request: ClientRequest): void {
   const keepsResponses = world.bug === 'answers-kept';
   request.map = request.coordinator.map;
@@ -114,7 +114,7 @@ export function placeAnew(world: World, request: ClientRequest): void {
   if (keepsResponses) consider(world, request);
 }
 
-/** How many of which owners a request needs. */
+/** Returns the replica sets of a request and the number of responses required from each. */
 export function groupsFor(
   { bug }: World,
   kind: ClientRequest['kind'],
@@ -126,11 +126,11 @@ export function groupsFor(
   if (bug === `${kind}s-old-only`) owners = owners.slice(0, 1);
   if (bug === `${kind}s-new-only`) owners = owners.slice(-1);
   const requirement = requirementOf({ kind: 'level', level }, owners, kind);
-  assert(requirement.kind === 'required', 'every number of owners can meet these levels');
+  assert(requirement.kind === 'required', 'any number of replicas can satisfy these levels');
   return requirement.groups;
 }
 
-/** Asks those whose answer is missing: a write all owners, a read as many as it needs. */
+/** Sends the request to replicas that haven't responded. A write goes to all of them, and a read only to as many as it needs. */
 export function ask(world: World, request: ClientRequest): void {
   if (request.kind === 'write') {
     sendWrite(world, request);
@@ -153,7 +153,7 @@ export function ask(world: World, request: ClientRequest): void {
 function sendWrite(world: World, request: WriteRequest): void {
   const { coordinator, key, map, groups, storedBy, record, attempt } = request;
   const targets = nodesOf(groups);
-  // The next owners are sent the write as well, and do not count.
+  // The new replicas also receive the write, but don't count toward its level.
   if (map.step === 'copy' && world.random.percent(30))
     for (const node of nextOwners(map, key)) targets.add(node);
   for (const node of targets) {
@@ -174,7 +174,7 @@ function nodesOf(groups: readonly ResponseGroup[]): Set<NodeId> {
   return new Set(groups.flatMap(({ nodes }) => nodes));
 }
 
-/** A replica has answered. */
+/** Handles a replica's response. */
 export function hear(world: World, request: ClientRequest, { kind, from, attempt, record }: Message): void {
   if (request.isOver || (request.attempt !== attempt && world.bug !== 'answers-kept')) return;
   if (request.kind === 'write') {
@@ -188,7 +188,7 @@ export function hear(world: World, request: ClientRequest, { kind, from, attempt
   consider(world, request);
 }
 
-/** Ends the request if its level is met. */
+/** Completes the request if its consistency level is met. */
 function consider(world: World, request: ClientRequest): void {
   const { coordinator, key, level, groups } = request;
   if (request.kind === 'write') {
@@ -199,7 +199,7 @@ function consider(world: World, request: ClientRequest): void {
     return;
   }
   const { responses, holders } = request;
-  // From QUORUM upwards, a read waits until enough replicas hold what it shows. So no later read shows less.
+  // At QUORUM or higher, a read waits until enough replicas hold its result, so that later reads can't return an older state.
   const isShort = (): boolean =>
     level !== 'one' && lackingGroup(groups, (node) => holders.has(node)) !== undefined;
   if (request.merged === undefined) {
@@ -217,7 +217,7 @@ function consider(world: World, request: ClientRequest): void {
   world.check.readResponded(key, level, request.promise, request.merged);
 }
 
-/** For traces: the numbers of the writes. */
+/** Formats the write numbers for traces. */
 function writesIn(bits: number): string {
   const numbers = Array.from({ length: writesMax }, (_, at) => at).filter((at) => ((bits >> at) & 1) === 1);
   return numbers.length === 0 ? 'none' : numbers.join(' ');

@@ -1,11 +1,11 @@
-/** The numbered map of the cluster: who owns each key, which owners come next, and who decides the next map. */
+/** The cluster map: each key's current and next replicas, and the voters for the next map. */
 
 import type { NodeId } from '../../../src/core/identity.ts';
 
-/** The nodes that own one key. */
+/** The replicas of one key. */
 export type Owners = readonly NodeId[];
 
-/** A decider is a data store and not a node: a node with an empty disk has another store, and no vote. */
+/** A vote belongs to a store, not a node. A node with an empty disk has a new store and therefore no vote. */
 export interface VoterEntry {
   readonly node: NodeId;
   readonly store: number;
@@ -14,26 +14,27 @@ export interface VoterEntry {
 export interface ClusterMap {
   readonly number: number;
   /**
-   * `copy`: the next owners fill themselves, and the present ones decide alone. `both`: each request needs its level among both.
-   * `settled`: only the owners count. Former owners hand over what they still hold, so the model needs no step `tidy`.
+   * In `copy`, the new replicas copy data and only the current ones count. In `both`, a request must meet its level in both sets.
+   * In `settled`, only the current replicas count. Former replicas transfer their remaining data, so the model needs no cleanup
+   * phase.
    */
   readonly step: 'settled' | 'copy' | 'both';
-  /** By key. */
+  /** Indexed by key. */
   readonly owners: readonly Owners[];
-  /** By key. Only under `copy` and `both`. */
+  /** Indexed by key. Set only in `copy` and `both`. */
   readonly next: readonly Owners[] | undefined;
   readonly deciders: readonly VoterEntry[];
-  /** By node, when the last change ended: hints up to this number were delivered. */
+  /** For each node, the number up to which its hints had been delivered when the last change finished. */
   readonly settled: ReadonlyMap<NodeId, number>;
 }
 
-/** The sets of owners among which a request needs its level. */
+/** Returns the replica sets in which a request must meet its level. */
 export function ownerSets(map: ClusterMap, key: number): readonly Owners[] {
   const owners = map.owners[key] as Owners;
   return map.step === 'both' ? [owners, nextOwners(map, key)] : [owners];
 }
 
-/** Empty when no change is under way. */
+/** Returns an empty list if no change is in progress. */
 export function nextOwners(map: ClusterMap, key: number): Owners {
   return map.next?.[key] ?? [];
 }
@@ -46,9 +47,9 @@ export function isNextOwner(map: ClusterMap, key: number, node: NodeId): boolean
   return nextOwners(map, key).includes(node);
 }
 
-/** For traces. */
+/** Formats a map for traces. */
 export function describeMap({ number, step, owners, next, deciders: voters }: ClusterMap): string {
   const change = next === undefined ? '' : `, next ${next.map((nodes) => nodes.join(' ')).join(' | ')}`;
   const votes = voters.map(({ node, store }) => `${node}/${store}`).join(' ');
-  return `map ${number} ${step}: owners ${owners.map((nodes) => nodes.join(' ')).join(' | ')}${change}, deciders ${votes}`;
+  return `map ${number} ${step}: replicas ${owners.map((nodes) => nodes.join(' ')).join(' | ')}${change}, voters ${votes}`;
 }

@@ -1,12 +1,12 @@
-/** Collection of deletions, as far as a change of owners concerns it: when it is allowed. `collection-model.ts` checks the rest. */
+/** Decides when membership changes allow tombstone collection. `collection-model.ts` covers the other aspects of collection. */
 
 import type { Owners } from './cluster-map.ts';
 import { mergeHeld, nothingHeld } from './held-record.ts';
 import { isUsable, keyCount, type World } from './world.ts';
 
 /**
- * Forgets a key of which the owners hold only deletions. These are older than every message, request and hint that could bring a value
- * back, so the model drops all of them.
+ * Collects a key whose replicas hold only tombstones. The tombstones are older than every message, request and hint that could
+ * resurrect a value, so the model drops all of those.
  */
 export function collectDeletions(world: World): void {
   const { newestMap: map, nodes } = world;
@@ -17,7 +17,8 @@ export function collectDeletions(world: World): void {
   if (owners.some((owner) => owner.map !== map || owner.state !== 'up' || !isUsable(owner))) return;
   const isHeldElsewhere = nodes.some((node) => !owners.includes(node) && node.records[key]?.seen !== 0);
   if (isHeldElsewhere && isChecked) return;
-  // Taken for granted: owners refuse hints that are older than what they have collected, unless only the sender knows of them.
+  // The model assumes that replicas reject hints older than the tombstones they collected, unless only the sender knows of the
+  // writes.
   if (owners.some(({ hints }) => hints.some((hint) => hint.key === key))) return;
   const record = owners.map(({ records }) => records[key] ?? nothingHeld).reduce(mergeHeld, nothingHeld);
   if (record.seen === 0 || record.live !== 0) return;
@@ -27,10 +28,10 @@ export function collectDeletions(world: World): void {
   for (const owner of owners) owner.records[key] = nothingHeld;
   world.check.collected(key, record);
   world.collections++;
-  world.trace?.(`the deletions of key ${key} are collected`);
+  world.trace?.(`the tombstones of key ${key} are collected`);
 }
 
-/** Whether some of these writes may still be in a hint of a node that does not own the key. Only the map says so, and not the nodes. */
+/** Returns true if a non-replica may still have a hint with one of these writes. Uses the map, not the nodes' actual hints. */
 function mayBeHinted({ newestMap: { owners, settled }, hinted }: World, key: number, bits: number): boolean {
   return (hinted[key] ?? []).some(
     ({ node, bit, epoch }) =>

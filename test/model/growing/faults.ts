@@ -1,9 +1,9 @@
-/** Processes that die, and a disk that is lost. */
+/** Injects crashes and a lost disk. */
 
 import { mergeHeld, nothingHeld } from './held-record.ts';
 import { isUsable, keyCount, type Node, type World } from './world.ts';
 
-/** What the process had in memory is gone. The disk stays. */
+/** Clears the node's in-memory state and keeps its disk. */
 export function crash(world: World, node: Node): void {
   for (const request of world.requests) if (request.coordinator === node) world.endRequest(request);
   node.comparing = [];
@@ -14,14 +14,14 @@ export function crash(world: World, node: Node): void {
   if (world.bug === 'votes-not-stored') node.votes = { number: 0, promised: 0, accepted: undefined };
 }
 
-/** One node dies, or the power fails for all. */
+/** Crashes one node, or all nodes in a power failure. */
 export function crashSome(world: World, node: Node): void {
   const isPowerFailure = world.random.percent(20);
   world.trace?.(isPowerFailure ? 'the power fails' : `${node.id} crashes`);
   for (const each of isPowerFailure ? world.nodes : [node]) if (each.state !== 'left') crash(world, each);
 }
 
-/** The node comes back with an empty disk. */
+/** Restarts a node with an empty disk. */
 export function loseDisk(world: World): void {
   const node = world.random.pick(world.nodes.filter(isUsable));
   for (let key = 0; key < keyCount; key++) {
@@ -36,5 +36,5 @@ export function loseDisk(world: World): void {
   node.records.fill(nothingHeld);
   node.finished.fill(0);
   node.hints = [];
-  world.trace?.(`${node.id} loses its disk, and is store ${node.store} now`);
+  world.trace?.(`${node.id} loses its disk and gets the new store ${node.store}`);
 }

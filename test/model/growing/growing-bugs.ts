@@ -1,37 +1,38 @@
 /**
- * Planted bugs of the growing model: each leaves out one rule of the protocol. A model that catches nothing proves nothing, so each bug
- * must make some run fail. `README.md` says how many runs that takes.
+ * Planted bugs that each omit one rule of the protocol. Every bug must make some run fail. `README.md` lists how many runs that
+ * takes.
  */
 
 export const growingBugs = {
-  'naive-change': 'nodes place keys by the new owners at once, and copy the records afterwards',
-  'no-fence': 'replicas serve calls that were placed by an older map',
-  'late-stamp': 'a call carries the map that its sender has when the call leaves, not the map that placed it',
-  'own-replica-unchecked': 'a coordinator does not check the map of the calls to its own replica',
-  'map-not-stored': 'a node that crashes starts again with the first map',
-  'writes-new-only': 'under `both`, a write needs its level among the new owners only',
-  'writes-old-only': 'under `both`, a write needs its level among the old owners only',
-  'reads-new-only': 'under `both`, a read asks and repairs the new owners only',
-  'reads-old-only': 'under `both`, a read asks and repairs the old owners only',
-  'early-comparison': 'comparisons that ended under `copy` count for the switch',
-  'one-source': 'a new owner compares with one old owner',
+  'naive-change': 'nodes route keys to the new replicas immediately and copy the records afterward',
+  'no-fence': 'replicas serve calls that were routed by an older map',
+  'late-stamp': 'a call carries the map that is current when it is sent, not the map that routed it',
+  'own-replica-unchecked': 'a coordinator skips the map check for calls to its own replica',
+  'map-not-stored': 'a crashed node restarts with the first map',
+  'writes-new-only': 'in the joint phase, a write meets its level only among the new replicas',
+  'writes-old-only': 'in the joint phase, a write meets its level only among the old replicas',
+  'reads-new-only': 'in the joint phase, a read queries and repairs only the new replicas',
+  'reads-old-only': 'in the joint phase, a read queries and repairs only the old replicas',
+  'early-comparison': 'exchanges that finished in the copy phase count toward the switch',
+  'one-source': 'a new replica syncs with only one old replica',
   'quorum-of-sources':
-    'a new owner compares with a quorum of the old owners, though ONE and ALL are promised',
-  'one-finished': 'the switch waits for one new owner',
-  'quorum-finished': 'the switch waits for a quorum of the new owners, though ONE and ALL are promised',
-  'answers-kept': 'answers that were given under an older map still count',
-  'early-drop': 'old owners drop their records when the new owners have finished, before the switch',
-  'drop-without-handover': 'former owners drop their records without handing them over',
-  'leaves-with-hints': 'a node leaves the cluster while it keeps hints that clients were told to count on',
-  'collection-goes-on': 'deletions are collected while nodes that are not owners hold records of the key',
+    'a new replica syncs with only a quorum of the old replicas, although ONE and ALL are guaranteed',
+  'one-finished': 'the switch waits for only one new replica',
+  'quorum-finished':
+    'the switch waits for only a quorum of the new replicas, although ONE and ALL are guaranteed',
+  'answers-kept': 'responses from an older map still count',
+  'early-drop': 'old replicas drop their records once the new replicas have synced, before the switch',
+  'drop-without-handover': 'former replicas drop their records without transferring them',
+  'leaves-with-hints': 'a node leaves the cluster while it holds hints for acknowledged writes',
+  'collection-goes-on': 'tombstones are collected while non-replicas still hold records of the key',
   'kept-hints-ignored':
-    'when a change ends, a node says that its hints hide nothing, also of those that it still keeps',
-  'no-register': 'a node makes the next map without asking anybody',
-  'one-vote-decides': 'one decider is enough for the next map',
-  'votes-not-stored': 'a decider forgets its votes in a crash',
-  'votes-follow-the-node': 'a decider that lost its disk votes as if it had voted for nothing yet',
-  'accepted-map-ignored': 'a node proposes its own map though a decider has told it of an accepted one',
-  'promise-broken': 'a decider accepts a ballot that is lower than the one it has promised',
+    'when a change finishes, a node reports all its hints as delivered, including those it still holds',
+  'no-register': 'a node creates the next map without a vote',
+  'one-vote-decides': 'one voter is enough to decide the next map',
+  'votes-not-stored': 'a voter loses its votes in a crash',
+  'votes-follow-the-node': 'a voter that lost its disk votes as if it had never voted',
+  'accepted-map-ignored': 'a node proposes its own map although a voter reported an accepted one',
+  'promise-broken': 'a voter accepts a lower ballot than it promised',
 } as const;
 
 export type GrowingBug = keyof typeof growingBugs;

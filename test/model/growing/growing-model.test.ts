@@ -4,7 +4,7 @@ import { runGrowingModel } from './growing-model.ts';
 
 const runs = 1_200;
 const bugRuns = 400;
-/** Those that are found soonest. `npm run model -- --model growing --measure` looks for all. */
+/** The bugs that are found fastest. `npm run model -- --model growing --measure` covers all of them. */
 const soonFound: readonly GrowingBug[] = [
   'naive-change',
   'no-fence',
@@ -28,7 +28,7 @@ function traceOf(seed: number, bug?: GrowingBug): string[] {
   return trace;
 }
 
-test(`${runs} random runs of a cluster that changes its members keep every promise`, () => {
+test(`${runs} random runs with membership changes keep every guarantee`, () => {
   let changes = 0;
   let collections = 0;
   for (let seed = 1; seed <= runs; seed++) {
@@ -39,17 +39,17 @@ test(`${runs} random runs of a cluster that changes its members keep every promi
     const { kind, detail } = run.violation;
     expect.fail(`seed ${seed}: ${kind}: ${detail}\n${traceOf(seed).join('\n')}`);
   }
-  // Runs in which no owner changes, and nothing is forgotten, say nothing.
+  // Runs without membership changes or tombstone collection prove nothing.
   expect(changes).toBeGreaterThan(runs / 3);
   expect(collections).toBeGreaterThan(runs / 100);
 });
 
-test('a run is wholly determined by its seed', () => {
+test('the seed fully determines a run', () => {
   for (let seed = 1; seed <= 20; seed++) expect(traceOf(seed)).toEqual(traceOf(seed));
   expect(traceOf(1)).not.toEqual(traceOf(2));
 });
 
-test.for(soonFound)('%s is found', (bug) => {
+test.for(soonFound)('finds %s', (bug) => {
   for (let seed = 1; seed <= bugRuns; seed++) if (runGrowingModel(seed, bug).violation !== undefined) return;
-  expect.fail(`${bug} (${growingBugs[bug]}) is not found in ${bugRuns} runs`);
+  expect.fail(`${bug} (${growingBugs[bug]}) was not found in ${bugRuns} runs`);
 });

@@ -1,6 +1,6 @@
 /**
- * Random runs of a cluster that changes its members while clients write, delete and read. Messages are lost, doubled and late. Nodes
- * crash, stand still, leave, and lose a disk. `README.md` says what is checked, and what the model takes for granted.
+ * A randomized model of membership changes while clients write, delete and read. Messages are lost, duplicated and delayed. Nodes
+ * crash, stall, leave and lose a disk. `README.md` describes the checks and the assumptions.
  */
 
 import { leave } from './change.ts';
@@ -20,12 +20,12 @@ const stepsPerCheck = 10;
 
 export interface GrowingRun {
   readonly violation: GrowingViolation | undefined;
-  /** Changes of owners that were completed, and keys whose deletions were collected: runs without them say nothing. */
+  /** The numbers of completed membership changes and collected keys. Runs without any prove nothing. */
   readonly changes: number;
   readonly collections: number;
 }
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runGrowingModel(seed: number, bug?: GrowingBug, trace?: Trace): GrowingRun {
   const world = new World(seed, bug, trace);
   const { check, random } = world;
@@ -40,7 +40,7 @@ export function runGrowingModel(seed: number, bug?: GrowingBug, trace?: Trace): 
   return { violation: check.violation, changes: world.changes, collections: world.collections };
 }
 
-/** Any message may come next. */
+/** Delivers a random in-flight message. */
 function deliverOne(world: World): void {
   const { messages, random } = world;
   const at = random.below(messages.length);
@@ -48,7 +48,7 @@ function deliverOne(world: World): void {
   const { from, to, isHeldBack, isSlow, request, kind } = message;
   if (to.state === 'standing still' || (isHeldBack && from.state === 'standing still')) return;
   if (isSlow && !random.percent(10)) return;
-  // Now and then a message stays, and comes again.
+  // Occasionally keep the message, so that it is delivered again.
   if (!random.percent(3)) {
     messages[at] = messages.at(-1) as typeof message;
     messages.pop();
@@ -58,7 +58,7 @@ function deliverOne(world: World): void {
   deliver(world, message);
 }
 
-/** One node does something of its own accord. */
+/** Performs a random background action on a node. */
 function act(world: World, node: Node): void {
   const { random } = world;
   if (node.state === 'left') return;
@@ -80,13 +80,13 @@ function act(world: World, node: Node): void {
   else continueRequest(world);
 }
 
-/** One of the deciders that the node knows does something for the next map. */
+/** Makes one of the voters in the node's map work on the next map. */
 function driveAnywhere(world: World, { map }: Node): void {
   const voter = world.node(world.random.pick(map.deciders).node);
   if (voter.state === 'up') driveChange(world, voter);
 }
 
-/** A coordinator gives up, or asks again. */
+/** Makes a coordinator time out or retry. */
 function continueRequest(world: World): void {
   const { random, requests } = world;
   if (requests.length === 0) return;
@@ -98,7 +98,7 @@ function continueRequest(world: World): void {
   else ask(world, request);
 }
 
-/** In the end everything comes to the owners, so an acknowledged write must be somewhere, also one at ONE or ANY. */
+/** Checks that every acknowledged write, even at ONE or ANY, still exists on some node, from which it would reach the replicas. */
 function checkWhatIsLeft({ nodes, check }: World): void {
   const present = nodes.filter(({ state }) => state !== 'left');
   for (let key = 0; key < keyCount; key++) {

@@ -1,12 +1,12 @@
 /**
- * What a replica holds of a key, with a bit for each write. Two records merge like real ones do, which have clocks and dots in place of
- * the bits. `test/model/record-model.ts` checks the real ones.
+ * A replica's record of a key, with one bit per write in place of clocks and dots. These records merge like the real ones, which
+ * `test/model/record-model.ts` checks.
  */
 
 export interface HeldRecord {
-  /** The writes that the record knows of. */
+  /** The writes that the record has seen. */
   readonly seen: number;
-  /** Of these, the values that no later write has replaced or deleted. */
+  /** The values in `seen` that no later write has replaced or deleted. */
   readonly live: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Looks for a read that would break a promise if it came now. Real reads are few, and they repair what they find: that hides what a rule
- * has missed.
+ * Checks whether any possible read would violate a guarantee right now. Actual reads are too rare for this, and their read repair
+ * hides bugs.
  */
 
 import { lackingGroup } from '../../../src/core/coordinator/consistency-level.ts';
@@ -29,7 +29,7 @@ function checkRead(world: World, key: number, level: OwnerLevel): void {
       const node = world.node(id);
       return isUsable(node) && ((node.records[key]?.seen ?? 0) & bit) === 0;
     };
-    // Those that lack the write would be enough for an answer.
+    // The replicas that lack the write are enough to satisfy a read.
     if (lackingGroup(groups, lacksIt) === undefined) check.readWouldMiss(key, level, bit);
   }
 }

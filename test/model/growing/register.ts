@@ -1,7 +1,7 @@
 /**
- * How the next map is decided: by one round of Paxos among the deciders of the present one. A node proposes under a ballot that nobody
- * else uses. When a majority has promised the ballot, the node asks for the accepted map with the highest ballot, or for its own if there
- * is none. When a majority has accepted a map, that map is decided.
+ * Decides the next map with one Paxos instance among the current map's voters. A node proposes with a unique ballot. Once a
+ * majority has promised, the node proposes the accepted map with the highest ballot, or its own map if there is none. A map is
+ * decided when a majority has accepted it.
  */
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
@@ -18,10 +18,10 @@ import {
   type World,
 } from './world.ts';
 
-/** More than there are nodes: a ballot is a round and the place of the node that uses it. */
+/** Must exceed the node count, because a ballot encodes an attempt number and the proposer's index. */
 const ballotsPerRound = 8;
 
-/** A node does what it can for the next map. Any decider may, also several at once. */
+/** Advances the node's proposal for the next map. Several voters may propose concurrently. */
 export function driveChange(world: World, node: Node): void {
   const { map, proposal } = node;
   if (world.bug === 'no-register') {
@@ -38,7 +38,7 @@ function beginProposal(world: World, node: Node): void {
   const { map } = node;
   const votes = votesFor(node, map.number + 1);
   const round = Math.floor(votes.promised / ballotsPerRound) + 1;
-  // Stored as a promise, so that no later process of this node uses the ballot again.
+  // Store the ballot as a promise, so that this node never reuses it after a restart.
   votes.promised = round * ballotsPerRound + world.nodes.indexOf(node);
   const proposal: Proposal = {
     base: map,
@@ -51,7 +51,7 @@ function beginProposal(world: World, node: Node): void {
   continueProposal(world, node, proposal);
 }
 
-/** Asks those deciders whose answer is missing. */
+/** Sends the proposal to the voters that haven't responded. */
 function continueProposal(world: World, node: Node, proposal: Proposal): void {
   const { base, ballot, promises, acceptedBy } = proposal;
   if (isEnough(world, base, promises.size)) proposal.map ??= chooseMap(world, proposal);
@@ -66,7 +66,7 @@ function continueProposal(world: World, node: Node, proposal: Proposal): void {
   }
 }
 
-/** `undefined`: there is nothing to change now. */
+/** Returns `undefined` if there is nothing to change. */
 function chooseMap(world: World, { base, promises }: Proposal): ClusterMap | undefined {
   let newest: AcceptedMap | undefined;
   for (const accepted of promises.values()) {
@@ -76,7 +76,7 @@ function chooseMap(world: World, { base, promises }: Proposal): ClusterMap | und
   return newest.map;
 }
 
-/** A decider answers a proposal. What it promises or accepts is on its disk before the answer leaves. */
+/** Handles a proposal on a voter, which persists its promise or acceptance before it responds. */
 export function vote(world: World, node: Node, { kind, from, map, ballot, accepted }: Message): void {
   if (node.map.number > map.number) {
     world.send('map', node, from, node.map, noKey);
@@ -96,7 +96,7 @@ export function vote(world: World, node: Node, { kind, from, map, ballot, accept
   }
 }
 
-/** The node that proposes hears of a vote. */
+/** Handles a vote on the proposer. */
 export function countVote(world: World, node: Node, { kind, from, map, ballot, accepted }: Message): void {
   const { proposal } = node;
   if (proposal === undefined || proposal.base !== map || proposal.ballot !== ballot || node.map !== map) {
@@ -129,7 +129,7 @@ function isEnough(world: World, { deciders: voters }: ClusterMap, votes: number)
   return votes >= (world.bug === 'one-vote-decides' ? 1 : quorumOf(voters.length));
 }
 
-/** Votes belong to data stores: a decider that lost its disk has none until a later map names its new store. */
+/** Votes belong to stores, so a voter that lost its disk can't vote until a later map lists its new store. */
 function hasVote(world: World, { id, store }: Node, { deciders: voters }: ClusterMap): boolean {
   const isNamed = (node: NodeId, named: number): boolean =>
     node === id && (named === store || world.bug === 'votes-follow-the-node');

@@ -1,4 +1,4 @@
-/** What a node does with its records: it serves calls, fills itself, hands over what it owns no more, and delivers hints. */
+/** The replica role, which serves calls, copies and transfers records, and replays hints. */
 
 import { countIn, lackingGroup, quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import { hear, placeAnew } from './clients.ts';
@@ -65,7 +65,7 @@ const responses = {
   hint: 'hint-taken',
 } as const;
 
-/** Serves a call that was placed by the map that the node has itself, and refuses one that was placed by an older map. */
+/** Serves a call that was routed by the node's current map, and rejects a call from an older map. */
 function serve(world: World, message: Message, response: Message['kind']): void {
   const { kind, from, to: node, map, key, request, attempt, hint } = message;
   world.learn(node, map);
@@ -97,13 +97,13 @@ function drop(world: World, node: Node, key: number): void {
   world.trace?.(`${node.id} drops key ${key}`);
 }
 
-/** The old owners with which a new owner must compare. */
+/** Returns the number of old replicas that a new replica must sync with. */
 function sourcesNeeded({ bug, mayLoseDisk }: World, old: Owners): number {
   if (bug === 'one-source') return 1;
   return mayLoseDisk || bug === 'quorum-of-sources' ? quorumOf(old.length) : old.length;
 }
 
-/** An old owner has told a new one what it holds. */
+/** Merges an old replica's record into a new replica. */
 function endExchange(world: World, node: Node, { from, map, key, record }: Message): void {
   if (node.hasLostDisk) return;
   if (!isOwner(node.map, key, node.id) && !isNextOwner(node.map, key, node.id)) return;
@@ -124,7 +124,7 @@ function finishIfCompared(world: World, node: Node, key: number, { map, reached 
   world.trace?.(`${node.id} has finished key ${key} under map ${map.number}`);
 }
 
-/** What a node does by itself for each key. */
+/** Performs the node's background work for each key. */
 export function workOnRecords(world: World, node: Node): void {
   for (let key = 0; key < keyCount; key++) {
     const { map, id } = node;
@@ -141,12 +141,12 @@ export function workOnRecords(world: World, node: Node): void {
   }
 }
 
-/** A new owner compares with old ones. */
+/** Syncs a new replica with the old replicas. */
 function fill(world: World, node: Node, key: number): void {
   const { map, id } = node;
   const old = map.owners[key] as Owners;
   if (map.step === 'copy' && world.bug !== 'early-comparison') {
-    // For speed only, so from anybody.
+    // This copy is only an optimization, so any source will do.
     if (world.random.percent(5)) {
       world.send('compare', node, world.node(world.random.pick(old)), map, key);
     }
@@ -164,7 +164,7 @@ function fill(world: World, node: Node, key: number): void {
     finishIfCompared(world, node, key, comparing);
     return;
   }
-  // With no more than the rule asks for: what others bring would hide what the rule has missed.
+  // Sync with no more replicas than the rule requires. Additional sources would hide a flaw in the rule.
   const lacking =
     sourcesNeeded(world, old) - countIn({ nodes: old, responses: 0 }, (each) => reached.has(each));
   const silent = world.shuffled(old.filter((each) => !reached.has(each)));
@@ -173,14 +173,14 @@ function fill(world: World, node: Node, key: number): void {
   }
 }
 
-/** Anti-entropy between owners. */
+/** Runs anti-entropy between replicas. */
 function repairAnother(world: World, node: Node, key: number): void {
   const to = world.random.pick(node.map.owners[key] as Owners);
   if (!world.random.percent(world.bug === 'naive-change' ? 20 : 1)) return;
   world.send('hand-over', node, world.node(to), node.map, key, { record: recordOf(node, key) });
 }
 
-/** A former owner drops a record when all present owners have taken it. */
+/** Transfers a former replica's record, and drops it once all current replicas have it. */
 function handOver(world: World, node: Node, key: number): void {
   const { map } = node;
   const record = recordOf(node, key);
@@ -201,7 +201,7 @@ function handOver(world: World, node: Node, key: number): void {
   for (const to of alive) world.send('hand-over', node, world.node(to), map, key, { record });
 }
 
-/** A hint ends when all owners that are left have taken it, and they are a quorum of each set. */
+/** Replays a hint. The hint is done when all remaining replicas have it and they form a quorum of each set. */
 export function deliverHint(world: World, node: Node): void {
   if (node.hints.length === 0) return;
   const { map } = node;

@@ -1,4 +1,4 @@
-/** The state of one run: nodes with their disks, the messages under way, and the requests of clients. */
+/** The state of one run: nodes, disks, in-flight messages and client requests. */
 
 import type { ResponseGroup } from '../../../src/core/coordinator/consistency-level.ts';
 import type { WriteCore } from '../../../src/core/coordinator/write-core.ts';
@@ -10,47 +10,46 @@ import type { GrowingBug } from './growing-bugs.ts';
 import { type HeldRecord, nothingHeld } from './held-record.ts';
 
 export const keyCount = 2;
-/** Of messages about maps. */
+/** The key of messages about cluster maps. */
 export const noKey = -1;
 const nodeCount = 7;
 
-/** Whom a node has reached for one purpose, under one map. */
+/** The peers that a node has reached for one task under one map. */
 export interface Progress {
   readonly map: ClusterMap;
   readonly reached: Set<NodeId>;
   readonly record: HeldRecord;
 }
 
-/** A write that no owner has yet. A client was told that it counts. */
+/** An acknowledged write that no replica has yet. */
 export interface Hint {
   readonly key: number;
-  /** The number of the node's hint. Real stores count epochs. */
+  /** The hint's sequence number on its node. Real stores use epochs. */
   readonly epoch: number;
   readonly record: HeldRecord;
   delivery: Progress | undefined;
 }
 
-/** A map that a decider has accepted. */
 export interface AcceptedMap {
   readonly ballot: number;
   readonly map: ClusterMap;
 }
 
-/** What a decider has on its disk about the map of one number. */
+/** A voter's durable Paxos state for one map version. */
 export interface Votes {
   readonly number: number;
   promised: number;
   accepted: AcceptedMap | undefined;
 }
 
-/** An attempt to have the next map decided. Kept in memory only. */
+/** An attempt to decide the next map. Kept only in memory. */
 export interface Proposal {
-  /** The map whose deciders are asked. */
+  /** The map whose voters decide. */
   readonly base: ClusterMap;
   readonly ballot: number;
-  /** What each decider had accepted when it promised. */
+  /** The map that each voter had accepted when it promised. */
   readonly promises: Map<NodeId, AcceptedMap | undefined>;
-  /** Chosen when a majority has promised. */
+  /** Chosen once a majority has promised. */
   map: ClusterMap | undefined;
   readonly acceptedBy: Set<NodeId>;
 }
@@ -58,25 +57,25 @@ export interface Proposal {
 export interface Node {
   readonly id: NodeId;
   state: 'up' | 'down' | 'standing still' | 'left';
-  /** The number of its data store. */
+  /** The ID of the node's store. */
   store: number;
-  /** After that it votes again when a map names its new store, and owns no keys in this model. */
+  /** Such a node votes again once a map lists its new store, but never holds keys again in this model. */
   hasLostDisk: boolean;
   map: ClusterMap;
   votes: Votes;
   proposal: Proposal | undefined;
-  /** This and the next three: by key. */
+  /** This field and the next three are indexed by key. */
   readonly records: HeldRecord[];
-  /** The number of the map under which the node finished its comparisons. */
+  /** The version of the map under which the node finished syncing. */
   readonly finished: number[];
   comparing: (Progress | undefined)[];
   handingOver: (Progress | undefined)[];
   hints: Hint[];
-  /** Of its last hint. */
+  /** The sequence number of the node's last hint. */
   epoch: number;
 }
 
-/** A write at ANY: which node made it, and in which of its hints. */
+/** A write at ANY, with the node and the hint that hold it. */
 interface HintedWrite {
   readonly node: Node;
   readonly bit: number;
@@ -87,9 +86,9 @@ interface RequestState {
   readonly coordinator: Node;
   readonly key: number;
   readonly level: OwnerLevel;
-  /** The map that placed it. */
+  /** The map that routed the request. */
   map: ClusterMap;
-  /** Counts up when the request is placed anew. Answers name it. */
+  /** Incremented when the request is rerouted. Responses echo it. */
   attempt: number;
   groups: readonly ResponseGroup[];
   isOver: boolean;
@@ -109,7 +108,7 @@ export interface ReadRequest extends RequestState {
   readonly promise: ReadPromise;
   readonly responses: Map<NodeId, HeldRecord>;
   merged: HeldRecord | undefined;
-  /** Those that hold at least what `merged` says. */
+  /** The replicas that hold at least `merged`. */
   readonly holders: Set<NodeId>;
 }
 
@@ -137,7 +136,7 @@ export interface Message {
   readonly kind: MessageKind;
   readonly from: Node;
   readonly to: Node;
-  /** The map that placed the call. Whoever has an older one takes this. */
+  /** The map that routed the call. A receiver with an older map adopts it. */
   map: ClusterMap;
   readonly key: number;
   readonly record: HeldRecord;
@@ -147,7 +146,7 @@ export interface Message {
   readonly ballot: number;
   readonly accepted: AcceptedMap | undefined;
   readonly isSlow: boolean;
-  /** Still at its sender: it stays there while the sender stands still. */
+  /** True if the message is still at its sender, where it stays while the sender is stalled. */
   readonly isHeldBack: boolean;
 }
 
@@ -163,25 +162,25 @@ export class World {
   readonly firstMap: ClusterMap;
   readonly nodes: readonly Node[];
   /**
-   * In half of the runs a node may lose its disk, and a change waits for a quorum of each set of owners. Then only QUORUM is promised.
-   * In the others a change waits for all owners, and ONE and ALL are promised, too.
+   * True in half of the runs. A node may then lose its disk, a change waits for a quorum of each replica set, and only QUORUM is
+   * guaranteed. In the other runs, a change waits for all replicas, and ONE and ALL are also guaranteed.
    */
   readonly mayLoseDisk: boolean;
-  /** In percent: how often former owners hand over. What they bring late would hide what a change has missed. */
+  /** How often former replicas transfer their records. Late transfers can hide data that a change missed. */
   readonly handOverPercent: number;
-  /** In percent, like the next three: of the messages that carry a write. */
+  /** The percentage of write messages that are lost. The next three fields are also percentages. */
   readonly lostWrites: number;
   readonly slowMessages: number;
-  /** How often a client gives up when its request has not been answered. */
+  /** How often a client abandons a pending request. */
   readonly givesUp: number;
   readonly writesAtOne: number;
-  /** The newest map that was decided. No node knows for certain which one it is. */
+  /** The latest decided map. No node knows for certain which map that is. */
   newestMap: ClusterMap;
   messages: Message[] = [];
   requests: ClientRequest[] = [];
-  /** By key. */
+  /** Indexed by key. */
   readonly written: number[] = new Array(keyCount).fill(0);
-  /** By key: what clients have written at ANY. */
+  /** The writes at ANY, indexed by key. */
   readonly hinted: HintedWrite[][] = Array.from({ length: keyCount }, () => []);
   changes = 0;
   collections = 0;
@@ -194,7 +193,7 @@ export class World {
     this.trace = trace;
     this.mayLoseDisk = this.random.percent(50);
     this.handOverPercent = this.random.pick([1, 30, 100]);
-    // In some runs, many writes reach one owner only, and requests outlive a change.
+    // In some runs, many writes reach only one replica, and requests outlive a change.
     this.lostWrites = this.random.pick([20, 60]);
     this.slowMessages = this.random.pick([3, 10]);
     this.givesUp = this.random.pick([3, 30]);
@@ -226,7 +225,6 @@ export class World {
     return this.#stores++;
   }
 
-  /** A random order. */
   shuffled<T>(items: readonly T[]): T[] {
     const copy = [...items];
     for (let at = copy.length - 1; at > 0; at--) {
@@ -236,7 +234,7 @@ export class World {
     return copy;
   }
 
-  /** The message may be lost here. */
+  /** Sends a message, which may be lost. */
   send(kind: MessageKind, from: Node, to: Node, map: ClusterMap, key: number, details?: Details): void {
     const lost = kind === 'store' ? this.lostWrites : kind === 'map' ? 50 : 3;
     if (this.random.percent(lost)) return;
@@ -257,7 +255,7 @@ export class World {
     });
   }
 
-  /** A node never goes back to an older map. */
+  /** Adopts the map if it is newer than the node's own. */
   learn(node: Node, map: ClusterMap): void {
     if (map.number > node.map.number) node.map = map;
   }
@@ -268,7 +266,7 @@ export class World {
   }
 }
 
-/** Whether the node may own keys. */
+/** Returns true if the node may hold keys. */
 export function isUsable(node: Node): boolean {
   return node.state !== 'left' && !node.hasLostDisk;
 }

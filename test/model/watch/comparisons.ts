@@ -1,4 +1,4 @@
-/** Comparisons of two homes, one step at a time: hashes, then listings of what differs, then repairs in both directions. */
+/** Step-by-step anti-entropy between two replicas: compare hashes, list the differences, then repair in both directions. */
 
 import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
 import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
@@ -11,12 +11,12 @@ interface Exchange {
   /** See `ComparedReplica`. */
   readonly heldTo: number | undefined;
   readonly log: ChangeLog;
-  /** The keys of which both are homes. */
+  /** The keys that both nodes replicate. */
   readonly keys: readonly number[];
   place: LogPlace | undefined;
   step: 'first' | 'hash' | 'list' | 'peer takes' | 'end';
   at: number;
-  /** What was read last of the peer. */
+  /** The peer's state when it was last read. */
   theirs: number;
 }
 
@@ -28,7 +28,7 @@ export class Exchanges {
     this.#world = world;
   }
 
-  /** `settles`: a watch waits until the peer holds all that this home has. */
+  /** `settles` is true if a watch is waiting for the peer to hold everything that this replica has. */
   begin(own: Replica, peer: Replica, settles = false): void {
     const { bug, now } = this.#world;
     if (own === peer || !own.isUp || !peer.isUp || this.#all.some((other) => other.own === own)) return;
@@ -43,7 +43,7 @@ export class Exchanges {
     this.#all.push({ ...start, step: 'first', at: 0, theirs: 0 });
   }
 
-  /** What a node had under way ends with it. */
+  /** Cancels the exchanges of a stopped node. */
   stopped(replica: Replica): void {
     this.#all = this.#all.filter(({ own, peer }) => own !== replica && peer !== replica);
   }
@@ -105,10 +105,8 @@ export class Exchanges {
   }
 
   #ended({ own, peer, begunAt, heldTo, log, place }: Exchange): void {
-    this.#world.log(
-      () => `${own.id} has compared with ${peer.id} at ${own.log.end}, and it was at ${place?.position}`,
-    );
-    // Positions of another log say nothing.
+    this.#world.log(() => `${own.id} at ${own.log.end} has synced with ${peer.id} at ${place?.position}`);
+    // Positions in a different log are meaningless.
     const held = log === own.log ? heldTo : undefined;
     own.compared.add({ node: peer.id, begunAtMicros: begunAt, heldTo: held, endedAt: own.log.end, place });
   }

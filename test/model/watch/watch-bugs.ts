@@ -1,29 +1,30 @@
-/** Planted bugs of the watch model: each leaves out one rule of the protocol. `README.md` says how many runs it takes to find them. */
+/** Planted bugs that each omit one rule of the protocol. `README.md` lists how many runs it takes to find them. */
 
 export const watchBugs = {
-  'log-name-kept':
-    'a log that begins anew has the name of the one before, and the same numbers mean other changes',
-  'reach-unchecked': 'nobody checks whether the log still reaches back to the reader',
-  'gap-not-told': 'a watch begins anew, and the client is not told',
-  'told-before-stored': 'a change is told while the disk still has the state before it',
-  'repairs-not-logged': 'what a comparison brought is in no log',
-  'begins-unsettled': 'a client reads, or is sent what exists, before others hold what the followed home has',
+  'log-name-kept': 'a restarted log keeps its name, so the same positions refer to different changes',
+  'reach-unchecked': 'a replica does not check that its log still reaches back to the position of the reader',
+  'gap-not-told': 'a watch restarts without notifying the client',
+  'told-before-stored': 'a change is reported before it is on disk',
+  'repairs-not-logged': 'changes from anti-entropy are not logged',
+  'begins-unsettled':
+    'a client reads or receives existing keys before the followed replica has synced with its peers',
   'old-comparisons-count':
-    'a home is settled by a comparison of before the watch, and has missed writes since',
-  'flush-left-out': 'what waits for the disk when a home is settled is not waited for',
-  'listed-too-early': 'what exists is read while some of it is on its way to the disk',
-  'end-in-memory': 'a comparison ends before the other home has on its disk what it took',
-  'broken-off-counts': 'a comparison that broke off half-way counts',
-  'place-read-late': 'the place of the other log is read when a comparison ends, not before its first hash',
-  'place-not-stored': 'that place counts changes that are not on the disk yet',
-  'place-before-the-log':
-    'a log that has just begun has a place, though older changes are not on the disk yet',
+    'an exchange from before the watch counts as a sync, although the replica has missed writes since',
+  'flush-left-out': 'a sync does not wait for queued disk writes',
+  'listed-too-early': 'existing keys are listed while some are still queued for the disk',
+  'end-in-memory': 'an exchange finishes before the peer has persisted what it received',
+  'broken-off-counts': 'an interrupted exchange counts as complete',
+  'place-read-late':
+    'the log position of the peer is read at the end of an exchange instead of before its first hash',
+  'place-not-stored': 'the log position of the peer includes changes that are not on disk yet',
+  'place-before-the-log': 'a new log reports a position although older changes are not on disk yet',
   'newest-place':
-    'a watch may go on behind the newest comparison of the followed home, however far behind the reader is',
+    'a watch resumes after the latest exchange of the followed replica, however far behind the reader is',
   'one-home-says':
-    'one followed home says where the watch may go on, though others share keys with that one, too',
-  'nothing-ahead': 'states that are told after a move are not marked, though they may be older',
-  'ahead-by-position': 'only what was read of a log counts as told, not what the records held by then',
+    'one followed replica decides where the watch resumes, although others also share keys with the new replica',
+  'nothing-ahead': 'states reported after a switch of replicas are not flagged, although they may be older',
+  'ahead-by-position':
+    'only the log entries that were read count as reported, not the newer states that the records held',
 } as const;
 
 export type WatchBug = keyof typeof watchBugs;

@@ -4,7 +4,7 @@ import { runWatchModel } from './watch-model.ts';
 
 const runs = 500;
 const bugRuns = 600;
-/** Those that are found soonest. `npm run model -- --model watch --measure` looks for all. */
+/** The bugs that are found fastest. `npm run model -- --model watch --measure` covers all of them. */
 const soonFound: readonly WatchBug[] = [
   'log-name-kept',
   'gap-not-told',
@@ -21,7 +21,7 @@ function traceOf(seed: number, bug?: WatchBug): string[] {
   return trace;
 }
 
-test(`${runs} random runs of watchers keep every promise`, () => {
+test(`${runs} random runs of watchers keep every guarantee`, () => {
   let gaps = 0;
   let moves = 0;
   for (let seed = 1; seed <= runs; seed++) {
@@ -31,17 +31,17 @@ test(`${runs} random runs of watchers keep every promise`, () => {
     if (run.violation !== undefined)
       expect.fail(`seed ${seed}: ${run.violation}\n${traceOf(seed).join('\n')}`);
   }
-  // Runs in which every home can be followed to the end say little.
+  // Runs in which no watch has to switch replicas prove little.
   expect(gaps).toBeGreaterThan(runs);
   expect(moves).toBeGreaterThan(runs / 4);
 });
 
-test('a run is wholly determined by its seed', () => {
+test('the seed fully determines a run', () => {
   for (let seed = 1; seed <= 10; seed++) expect(traceOf(seed)).toEqual(traceOf(seed));
   expect(traceOf(1)).not.toEqual(traceOf(2));
 });
 
-test.for(soonFound)('%s is found', (bug) => {
+test.for(soonFound)('finds %s', (bug) => {
   for (let seed = 1; seed <= bugRuns; seed++) if (runWatchModel(seed, bug).violation !== undefined) return;
-  expect.fail(`${bug} (${watchBugs[bug]}) is not found in ${bugRuns} runs`);
+  expect.fail(`${bug} (${watchBugs[bug]}) was not found in ${bugRuns} runs`);
 });

@@ -1,6 +1,6 @@
 /**
- * Random runs of watchers that follow the homes of a few partitions, through the store's own rules for watches (`src/core/watch`). Writes come late,
- * homes stop and start, and logs are short. `README.md` says what is checked, and what is taken for granted.
+ * A randomized model of watches on a few partitions that runs Kindred's own watch logic (`src/core/watch`). Writes arrive late,
+ * replicas stop and start, and logs are short. `README.md` describes the checks and the assumptions.
  */
 
 import { Exchanges } from './comparisons.ts';
@@ -13,12 +13,12 @@ const lastSteps = 400;
 
 export interface WatchModelRun {
   readonly violation: string | undefined;
-  /** Gaps that clients were told of, and watches that went on at another home without one: runs without them say nothing. */
+  /** The numbers of reported gaps and of replica switches without a gap. Runs without any prove nothing. */
   readonly gaps: number;
   readonly moves: number;
 }
 
-/** One run, wholly determined by its seed. */
+/** Executes one run, which the seed fully determines. */
 export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): WatchModelRun {
   const world = new World(seed, bug, trace);
   const { random, homes: replicas } = world;
@@ -48,7 +48,7 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
   return { violation: world.violation, gaps: world.gaps, moves: world.moves };
 }
 
-/** All that is under way arrives, and all homes become equal. Then every watcher has to know everything. */
+/** Delivers everything in flight and syncs all replicas. Every watcher must then be up to date. */
 function comeToRest(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
   const { homes: replicas, random } = world;
   world.isCalm = true;

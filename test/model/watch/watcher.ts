@@ -1,4 +1,6 @@
-/** A client that follows all keys, and the node that it asks: the steps of `src/watch/watch-run.ts` and `watch-round.ts`, one at a time. */
+/**
+ * A client that watches all keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts` step by step.
+ */
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
@@ -20,9 +22,9 @@ interface Followed extends FollowedPlace {
   knownUntil: number;
   others: readonly LogPlace[];
   isSettled: boolean;
-  /** What exists has been told before this key. */
+  /** Existing keys before this one have been reported. */
   listed: number;
-  /** Where it has to be settled. `undefined`: it has not been asked yet. */
+  /** The log position up to which the replica must sync. `undefined` until the first request. */
   settlesAt: number | undefined;
 }
 
@@ -31,9 +33,9 @@ interface Round {
   readonly homes: readonly Followed[];
   others: readonly LogPlace[];
   ahead: readonly LogPlace[];
-  /** The client has been told of it. */
+  /** True once the client has received the first message. */
   isBegun: boolean;
-  /** Acknowledged before it. */
+  /** The writes that were acknowledged before the start. */
   readonly owed: Int32Array;
 }
 
@@ -47,11 +49,11 @@ export class Watcher {
   readonly #isCurrentWanted: boolean;
   readonly #plans: FollowedPlans;
   readonly #shares = new Map<NodeId, FollowedShares>();
-  /** By key, all that the client knows, and what it was sent since the last gap. */
+  /** For each key, everything that the client knows, and what it has received since the last gap. */
   readonly #known = new Int32Array(keyCount);
   readonly #sent = new Int32Array(keyCount);
   #round: Round | undefined;
-  /** Where the node goes on, and where the client does. */
+  /** The resume points of the node and of the client. */
   #point: ResumePoint | undefined;
   #token: ResumePoint | undefined;
   #isGap = false;
@@ -76,7 +78,7 @@ export class Watcher {
     else this.#follow(this.#round, random.pick(this.#round.homes));
   }
 
-  /** In the end it has to know all that was acknowledged. */
+  /** Checks that the client has received every acknowledged write. */
   check(): void {
     if (!this.#isSynced || this.#mustRead) this.#world.fail('stuck', this.name);
     for (const [key, state] of this.#world.acknowledged.entries())
@@ -85,10 +87,10 @@ export class Watcher {
 
   #fail(kind: string, key: number, state: number): void {
     const known = (this.#known[key] as number).toString(2);
-    this.#world.fail(kind, `${this.name} knows ${key} as ${known}, and not as ${state.toString(2)}`);
+    this.#world.fail(kind, `${this.name} has key ${key} as ${known} instead of ${state.toString(2)}`);
   }
 
-  /** The client goes on with its token, or another one comes that has none. */
+  /** Interrupts the watch. The client resumes with its token, or a new client starts without one. */
   #breakOff(): void {
     this.#round = undefined;
     this.#point = this.#token;
@@ -169,7 +171,7 @@ export class Watcher {
     else this.#readLog(round, followed, replica, share);
   }
 
-  /** The first message. */
+  /** Sends the first message. */
   #begin(round: Round): void {
     round.isBegun = true;
     if (this.#isGap) {
@@ -215,7 +217,7 @@ export class Watcher {
       if (lacks(this.#known[at] as number, state)) this.#fail('what existed was not told', at, state);
   }
 
-  /** As `SettledChanges` has it. */
+  /** Mirrors `SettledChanges`. */
   #isHeldElsewhere({ compared }: Replica, { partitions }: FollowedShare, position: number): boolean {
     if (this.#world.bug === 'begins-unsettled') return true;
     return partitions.every((partition) => {
@@ -225,7 +227,7 @@ export class Watcher {
     });
   }
 
-  /** As `ChangeFeed` has it. */
+  /** Mirrors `ChangeFeed`. */
   #readLog(round: Round, followed: Followed, replica: Replica, share: FollowedShare): void {
     const { bug, recordKeys, random } = this.#world;
     const { log, compared, queue } = replica;
@@ -287,7 +289,7 @@ export class Watcher {
       this.#checkUntil(Math.min(...round.homes.map(({ knownUntil }) => knownUntil)));
   }
 
-  /** `complete_until`. */
+  /** Checks `complete_until`. */
   #checkUntil(until: number): void {
     for (let key = 0; key < keyCount; key++)
       for (const { storedAt, disk } of this.#world.replicasOfKey(key))
@@ -298,7 +300,7 @@ export class Watcher {
         }
   }
 
-  /** The client reads all keys when it is told to. */
+  /** Reads all keys, as a client does when the watch instructs it to. */
   #read(): void {
     for (let key = 0; key < keyCount; key++) {
       const state = this.#world.read(key);

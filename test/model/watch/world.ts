@@ -1,6 +1,6 @@
 /**
- * The homes of a few partitions, and what they hold. A record is a set of writes, one bit each: merging is `|`. A change waits in a queue for the
- * disk. Trees count the queue; listings, clients and watchers read the disk.
+ * The replicas of a few partitions. A record is a bit set of writes, so merging is `|`. Changes wait in a queue for the disk.
+ * Merkle trees include the queue, while listings, clients and watchers read only the disk.
  */
 
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../../../src/core/identity.ts';
@@ -22,13 +22,13 @@ const partitionCount = 3;
 const copies = 3;
 export const quorum = 2;
 const writesMax = 28;
-/** So that a log of the smallest size holds a dozen changes. */
+/** Chosen so that a log of the minimum size holds a dozen changes. */
 const keyBytes = 500;
 
 interface Change {
   readonly key: number;
   readonly state: number;
-  /** Its position in the log. 0: the log has begun later. */
+  /** The change's position in the log, or 0 if the log started later. */
   at: number;
 }
 
@@ -38,10 +38,10 @@ export interface Replica {
   log: ChangeLog;
   compared: ComparedReplicas;
   queue: Change[];
-  /** By key, what it will hold. */
+  /** The state of each key, including queued changes. */
   readonly taken: Int32Array;
   readonly disk: Int32Array;
-  /** By bit, when the write came to the disk. */
+  /** The time at which each write (by bit) reached the disk. */
   readonly storedAt: Map<number, number>;
   readonly diskPercent: number;
 }
@@ -59,15 +59,15 @@ export class World {
   readonly homes: readonly Replica[];
   readonly layout: WatchedLayout;
   readonly recordKeys: readonly Uint8Array[];
-  /** By key. */
+  /** Indexed by key. */
   readonly acknowledged: Int32Array = new Int32Array(keyCount);
   now = 1;
-  /** Nothing goes wrong any more. */
+  /** True once fault injection has stopped. */
   isCalm = false;
   violation: string | undefined;
   gaps = 0;
   moves = 0;
-  /** By partition. */
+  /** Indexed by partition. */
   readonly #replicasOf: readonly (readonly Replica[])[];
   readonly #writes: Write[] = [];
   readonly #logBytes: number;
@@ -128,7 +128,7 @@ export class World {
     return this.#replicasOf[key % partitionCount] as readonly Replica[];
   }
 
-  /** Queues a change and gives it its place in the log, in one piece. */
+  /** Atomically queues a change and assigns its log position. */
   take(replica: Replica, key: number, state: number, isRepair = false): void {
     if (!lacks(replica.taken[key] as number, state)) return;
     (replica.taken[key] as number) |= state;
@@ -136,10 +136,10 @@ export class World {
     const partition = partitionId(key % partitionCount);
     const at = isLogged ? replica.log.append(partition, this.recordKeys[key] as Uint8Array) : replica.log.end;
     replica.queue.push({ key, state: replica.taken[key] as number, at });
-    this.log(() => `${replica.id} takes ${key}:${state.toString(2)} as change ${at}`);
+    this.log(() => `${replica.id} queues ${key}:${state.toString(2)} as change ${at}`);
   }
 
-  /** One change comes to the disk. */
+  /** Writes one queued change to disk. */
   store(replica: Replica): void {
     const next = replica.queue.shift();
     if (next === undefined) return;
@@ -153,7 +153,7 @@ export class World {
     while (replica.queue.length > 0) this.store(replica);
   }
 
-  /** What a comparison is told of this home's log. */
+  /** Returns the log position that this replica reports during anti-entropy. */
   writtenPlace({ id: node, log, queue }: Replica): LogPlace | undefined {
     const position = queue[0] === undefined ? log.end : queue[0].at - 1;
     if (this.bug === 'place-not-stored') return { node, log: log.name, position: log.end };
@@ -161,7 +161,7 @@ export class World {
     return { node, log: log.name, position: Math.max(0, position) };
   }
 
-  /** The queue is lost, and so is the log. */
+  /** Stops the replica, which loses its queue and its log. */
   stop(replica: Replica): void {
     this.log(() => `${replica.id} stops`);
     replica.isUp = false;
@@ -175,13 +175,13 @@ export class World {
     this.beginLog(replica);
   }
 
-  /** Where a watch begins: see `ChangeFeed.mark`. */
+  /** Returns the position at which a watch starts. See `ChangeFeed.mark`. */
   mark({ log }: Replica): Pick<LogPlace, 'log' | 'position'> {
     const isMarked = this.bug !== 'old-comparisons-count';
     return { log: log.name, position: isMarked ? log.append(partitionId(0), new Uint8Array(0)) : log.end };
   }
 
-  /** A node that keeps no log begins one when it is asked to. */
+  /** Starts a log on demand if the node has none. */
   beginLog(replica: Replica): void {
     replica.log = this.#newLog(this.bug === 'log-name-kept' ? replica.log.name : undefined);
     replica.compared = new ComparedReplicas();
@@ -193,12 +193,12 @@ export class World {
     if (this.#writes.length === writesMax) return;
     const key = random.below(keyCount);
     const bit = 1 << this.#writes.length;
-    // A writer that has read supersedes what it read: its record comes with all of that.
+    // A writer supersedes what it has read, so its record includes those writes.
     const read = random.percent(50) ? (random.pick(this.replicasOfKey(key)).disk[key] as number) : 0;
     this.#writes.push({ key, state: bit | read });
   }
 
-  /** A write comes to a home, directly or as a hint. */
+  /** Delivers a write to a replica, directly or as a hint. */
   deliver(): void {
     if (this.#writes.length === 0) return;
     const { key, state } = this.random.pick(this.#writes);
@@ -219,7 +219,7 @@ export class World {
     }
   }
 
-  /** What a client reads at QUORUM. `undefined`: too few homes are up. */
+  /** Reads a key at QUORUM. Returns `undefined` if too few replicas are up. */
   read(key: number): number | undefined {
     const up = this.replicasOfKey(key).filter(({ isUp }) => isUp);
     const from = this.random.below(copies);

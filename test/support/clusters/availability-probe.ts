@@ -1,6 +1,6 @@
 /**
- * How long keys cannot be written: clients that each write one key over and over, at the level of its bucket, through the node that
- * coordinates it, and at once through the others when that does not work.
+ * Measures write unavailability. Each client repeatedly writes one key at its bucket's consistency level through the key's
+ * coordinator, and immediately fails over to the other nodes.
  */
 
 import { createClient } from 'nice-grpc';
@@ -8,39 +8,39 @@ import { TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.
 import type { RealNode } from './real-cluster.ts';
 
 export interface AvailabilityProbeOptions {
-  /** Empty: `default`. */
+  /** An empty string selects `default`. */
   readonly bucket: string;
-  /** Keys of each node, of which it is the first home. */
+  /** The number of keys per node, each with that node as its first replica. */
   readonly keysPerNode: number;
-  /** Between two writes of a key. */
+  /** The delay between two writes of a key. */
   readonly pauseMs: number;
-  /** A client gives up on one node after this. */
+  /** The timeout for an attempt on one node. */
   readonly attemptMs: number;
 }
 
-/** How long the keys of one node could not be written after something happened to it. */
+/** How long one node's keys were unwritable after a fault. */
 export interface Unavailability {
   readonly keys: number;
-  /** The longest time without an acknowledged write, of any of its keys. */
+  /** The longest time that any of the keys went without an acknowledged write. */
   readonly longestMs: number;
   readonly medianMs: number;
 }
 
 interface ProbedKey {
   readonly key: Buffer;
-  /** Its first home. */
+  /** The key's first replica. */
   readonly coordinator: RealNode;
-  /** When writes were acknowledged. */
+  /** The times at which writes were acknowledged. */
   readonly acknowledgedMs: number[];
 }
 
 const defaults: AvailabilityProbeOptions = { bucket: '', keysPerNode: 4, pauseMs: 50, attemptMs: 1_000 };
-/** With every node asked for its share of the ring this finds a key of each after a few dozen. */
+/** A generous limit. A few dozen tries normally find a key for each node. */
 const keysTriedMax = 10_000;
-/** After every node has refused: soon, and not in a loop without end. */
+/** Avoids a busy loop after every node has failed the write. */
 const retryPauseMs = 5;
 
-/** Start it, let something happen, then ask. */
+/** Start the probe, inject a fault, then call `unavailability`. */
 export class AvailabilityProbe {
   readonly #nodes: readonly RealNode[];
   readonly #options: AvailabilityProbeOptions;
@@ -53,7 +53,7 @@ export class AvailabilityProbe {
     this.#options = { ...defaults, ...options };
   }
 
-  /** Finds keys for every node, and begins to write them. */
+  /** Finds keys for every node and starts writing them. */
   async start(): Promise<void> {
     this.#stopped = false;
     this.#keys = await this.#choose();
@@ -65,7 +65,7 @@ export class AvailabilityProbe {
     await this.#running;
   }
 
-  /** Of the keys that this node coordinates, from one moment to another (`performance.now()`). */
+  /** Measures the keys that this node coordinates between two `performance.now()` times. */
   unavailability(node: RealNode, fromMs: number, toMs: number): Unavailability {
     const gaps = this.#keys
       .filter(({ coordinator }) => coordinator === node)
@@ -94,7 +94,7 @@ export class AvailabilityProbe {
       if (coordinator === undefined || keys === undefined || keys.length >= keysPerNode) continue;
       keys.push({ key, coordinator, acknowledgedMs: [] });
     }
-    throw new Error(`of ${keysTriedMax} keys not enough belong to each node`);
+    throw new Error(`could not find enough keys for each node in ${keysTriedMax} tries`);
   }
 
   async #write(probed: ProbedKey): Promise<void> {
@@ -122,7 +122,7 @@ export class AvailabilityProbe {
   }
 }
 
-/** The longest time between two acknowledgements, as far as it lies in the window. Without any: the whole window. */
+/** Returns the longest gap between acknowledgments, clipped to the window. Returns the whole window if there are none. */
 export function longestGapMs(acknowledgedMs: readonly number[], fromMs: number, toMs: number): number {
   let longest = 0;
   let since = fromMs;

@@ -1,4 +1,4 @@
-/** A coordinator whose replicas, hints and clock are in memory and do as a test says. Node `a` coordinates. */
+/** A coordinator (node `a`) with in-memory replicas, hints and a clock that the test controls. */
 
 import { crc32 } from 'node:zlib';
 import { Coordinator } from '../../../src/coordinator/coordinator.ts';
@@ -39,7 +39,7 @@ export const bucket: Bucket = {
 export const recordKey: Uint8Array = Buffer.from('default\0k');
 export const timeoutMs = 1_000;
 
-/** A record with one write of each actor named. */
+/** Returns a record with one write from each given actor. */
 export function recordOf(...actors: number[]): VersionedRecord {
   const clock = actors.map((actor) => ({ replica: replicaId(actor), epoch: 1, counter: 1 }));
   const value = Uint8Array.of(118);
@@ -63,19 +63,19 @@ export class CoordinatedCluster {
   readonly replicas: readonly FakeReplica[];
   readonly down: Set<NodeId> = new Set();
   readonly coordinator: Coordinator;
-  /** Node `a` places keys by it. A test may change it. */
+  /** The layout that node `a` routes by. Tests may change it. */
   readonly layout: { -readonly [Field in keyof PlacingLayout]: PlacingLayout[Field] };
   hedges = 0;
-  /** How many reads each shared one has answered. */
+  /** The number of reads that each shared read served. */
   readonly sharedReads: number[] = [];
   siblingAlarms = 0;
   givenUp = 0;
   usualMs: number | undefined;
-  /** What this node's replica says of the damage it has met. */
+  /** The corruption counter of the local replica. */
   damage = 0;
-  /** What this node's replica waits for before it can make a version. */
+  /** What the local replica waits for before it can create a version. */
   prepare: CoordinatingReplica['prepare'] = () => undefined;
-  /** What this node's replica does with a write. */
+  /** The local replica's write handler. */
   coordinate: Coordinate = () => queued(madeOf(recordOf(9)));
   hintsWritten = 0;
   hinted: HintedWrites['write'] = async () => {
@@ -83,16 +83,16 @@ export class CoordinatedCluster {
     return { ...madeOf(recordOf(9)), hinted: 2 };
   };
   readonly #awaitingMap: (() => void)[] = [];
-  /** Hints that were left for homes, in order: `c` with its record's writes, synced or not. */
+  /** The hints stored for replicas, in order. */
   readonly missed: { readonly node: NodeId; readonly record: Uint8Array; readonly sync: boolean }[] = [];
 
-  /** Node `a` coordinates; the homes are the letters of `homes`. */
+  /** Each letter of `homes` names a replica. */
   constructor(
     replicas: string,
     options: {
       readonly repairChance?: number;
       readonly hedgeFactor?: number;
-      /** The nodes that follow the homes. */
+      /** The fallback nodes, one letter each. */
       readonly fallbacks?: string;
     } = {},
   ) {
@@ -151,7 +151,7 @@ export class CoordinatedCluster {
     );
   }
 
-  /** Node `a` serves by a newer map from now on. `owners`: as letters, the present ones and, under `both`, the next ones. */
+  /** Gives node `a` a newer map. `present` and `next` list the current and new replicas as letters. */
   adopt(present: string, step?: ChangeStep, next?: string): void {
     const owners = partitionOwners(
       [...present].map(nodeId),
@@ -166,7 +166,7 @@ export class CoordinatedCluster {
 
   of(name: string): FakeReplica {
     const replica = this.replicas.find(({ node }) => node === name);
-    if (replica === undefined) throw new Error(`${name} is no home`);
+    if (replica === undefined) throw new Error(`${name} is not a replica`);
     return replica;
   }
 
@@ -202,7 +202,7 @@ export class CoordinatedCluster {
     });
   }
 
-  /** Lets promises settle and time pass until `running` has ended. */
+  /** Flushes promises and advances time until `running` settles. */
   async end<T>(running: Promise<T>): Promise<T | Failure> {
     let ended = false;
     const result = running
@@ -217,19 +217,19 @@ export class CoordinatedCluster {
       await new Promise((resolve) => setImmediate(resolve));
       if (!ended) this.env.advance(1);
     }
-    if (!ended) throw new Error('it does not end');
+    if (!ended) throw new Error('the operation did not finish');
     return await result;
   }
 }
 
-/** What a replica makes of a write. Absent `stored`: it waits for no disk. */
+/** Builds a replica's write result. Without `stored`, the result doesn't wait for the disk. */
 export function queued(outcome: CoordinatedWrite, stored?: Promise<void>): Queued<CoordinatedWrite> {
   return { outcome, stored };
 }
 
 export function madeOf(record: VersionedRecord): WrittenVersion {
   const dot = record.clock[0];
-  if (dot === undefined) throw new Error('a record of nothing');
+  if (dot === undefined) throw new Error('the record has no versions');
   const bytes = encodeRecord(record, crc32);
   return { kind: 'written', dot, context: contextOf(record), record, bytes, replayed: false };
 }

@@ -1,4 +1,4 @@
-/** A proxy that puts distance between a client and a server: every byte takes so long in each direction. */
+/** A TCP proxy that adds a fixed latency in each direction. */
 
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 
@@ -14,7 +14,7 @@ export class DistantProxy {
     });
   }
 
-  /** Listens on a free port of 127.0.0.1 for what goes to `port`. */
+  /** Listens on a free port of 127.0.0.1 and forwards to `port`. */
   static async listen(port: number, oneWayMs: number): Promise<DistantProxy> {
     const proxy = new DistantProxy(port, oneWayMs);
     await new Promise<void>((resolve) => proxy.#server.listen(0, '127.0.0.1', resolve));

@@ -1,4 +1,4 @@
-/** Whole nodes in this process, over real sockets, on engines in memory that a test can hold back or break. */
+/** Complete in-process nodes with real sockets and in-memory engines that a test can stall or break. */
 
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import type { Env } from '../../../src/env/env.ts';
@@ -17,7 +17,6 @@ import { freePorts } from '../../../tools/free-ports.ts';
 import { type Clients, clientsOf } from '../grpc/client-port.ts';
 import { until } from './real-cluster.ts';
 
-/** An engine that a test can make wait or fail. */
 export class BreakableEngine implements StorageEngine {
   readonly kind = 'memory';
   readonly tailDropped = false;
@@ -26,7 +25,7 @@ export class BreakableEngine implements StorageEngine {
   #release: () => void = () => {};
   #failure: EngineErrorCode | undefined;
 
-  /** Writes wait from now on, until the returned function is called. */
+  /** Blocks writes until the returned function is called. */
   hold(): () => void {
     this.#held = new Promise((resolve) => {
       this.#release = resolve;
@@ -37,7 +36,7 @@ export class BreakableEngine implements StorageEngine {
     };
   }
 
-  /** Writes fail from now on. */
+  /** Makes all later writes fail. */
   fail(code: EngineErrorCode): void {
     this.#failure = code;
   }
@@ -79,12 +78,12 @@ export interface LocalNode {
 
 export interface LocalNodes {
   readonly nodes: readonly LocalNode[];
-  /** Starts a node that waits to be added. Resolves when it serves. */
+  /** Starts a node that waits to be added, and resolves once it is serving. */
   join(id: string): Promise<LocalNode>;
   stop(): Promise<void>;
 }
 
-/** `settings`: further parts of the configuration, as a file has them. `env`: of all nodes, the machine's own by default. */
+/** `settings` adds configuration in the file format. `env` is shared by all nodes and defaults to the real environment. */
 export async function startLocalNodes(
   count: number,
   settings: Readonly<Record<string, unknown>> = {},
@@ -127,7 +126,7 @@ export async function startLocalNodes(
   const join = async (id: string): Promise<LocalNode> => {
     const [client_port, peer_port, http_port] = await freePorts(3);
     const own = { id, host: '127.0.0.1', client_port, peer_port, http_port };
-    // Any of them may be down.
+    // List every member, because any of them may be down.
     const join = members.map(({ host, peer_port }) => ({ host, peer_port }));
     const file = { join, members: [own], node: id, storage: { engine: 'memory' }, ...settings };
     const { config: alone } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });

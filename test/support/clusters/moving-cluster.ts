@@ -1,4 +1,4 @@
-/** Nodes in this process that a test restarts at other addresses and on other data directories. Peers use TLS. */
+/** In-process nodes that a test can restart with different addresses and data directories. Peers use TLS. */
 
 import { cpSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -42,7 +42,7 @@ export class MovingCluster {
   readonly #folder = mkdtempSync(join(tmpdir(), 'kindred-moving-'));
   readonly #authority = TestAuthority.create('shop');
   readonly #credentials: TestCredentials[] = [];
-  /** By the name of their data directories. */
+  /** Keyed by data directory name. */
   readonly #running = new Map<string, StartedNode>();
   readonly #ended = Promise.withResolvers<void>();
   readonly #settings: Readonly<Record<string, unknown>>;
@@ -58,7 +58,7 @@ export class MovingCluster {
     });
   }
 
-  /** `members`: what the node's configuration lists. `directory`: the name of its data directory; by default, its id. */
+  /** `members` goes into the node's configuration. `directory` names its data directory and defaults to its ID. */
   async start(
     id: string,
     members: Readonly<Record<string, Place>>,
@@ -111,7 +111,7 @@ export class MovingCluster {
     return started;
   }
 
-  /** Waits until each of the nodes tells clients that all of them are up, at the addresses where they listen. */
+  /** Waits until each node reports all of the given nodes as up at their current addresses. */
   async connected(...ids: readonly string[]): Promise<void> {
     const expected = ids.map((id) =>
       expect.objectContaining({ id, address: this.get(id).address, state: NodeState.NODE_STATE_UP }),
@@ -123,7 +123,7 @@ export class MovingCluster {
     }
   }
 
-  /** Applies a change of members through n1, and waits until it has ended. */
+  /** Applies a membership change through n1 and waits for it to finish. */
   async change(wish: Partial<PlanChangeRequest>): Promise<void> {
     const { cluster } = this.get('n1');
     await vi.waitFor(async () => {
@@ -132,7 +132,7 @@ export class MovingCluster {
     }, retryBudget);
     await vi.waitFor(async () => {
       const { status } = await cluster.getClusterStatus({});
-      expect(status?.change?.step ?? 0, `the change waits for ${status?.waitsFor.join('; ')}`).toBe(0);
+      expect(status?.change?.step ?? 0, `the change is waiting for ${status?.waitsFor.join('; ')}`).toBe(0);
     }, retryBudget);
   }
 

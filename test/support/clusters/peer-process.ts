@@ -1,4 +1,4 @@
-/** A process that answers peers and heartbeats as node n2 until it is killed; tells its port on standard output. */
+/** A process that responds to peers and heartbeats as node n2 until it is killed. It prints its port to stdout. */
 
 import { systemEnv } from '../../../src/env/system-env.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
@@ -24,7 +24,7 @@ const hello = (): Hello => ({
   mapNumber: 0,
 });
 const isMember = (node: string): boolean => node === 'n1';
-// Takes every call and answers none.
+// Accepts every call and never responds.
 const keep = (): Promise<never> => new Promise(() => {});
 const data = new PeerServer({
   env,

@@ -1,5 +1,3 @@
-/** Where tests find the `kindred` program. */
-
 import { join } from 'node:path';
 import { root } from '../../../tools/command.ts';
 

@@ -1,6 +1,6 @@
 /**
- * A cluster of real processes on free loopback ports with real disks: `kindred server`, as a user runs it. Processes are
- * killed by id, and all of them end with the test.
+ * A cluster of real `kindred server` processes with real disks, on free loopback ports. Processes are killed by PID, and none
+ * outlives the test.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -20,7 +20,7 @@ import {
 import { freePorts } from '../../../tools/free-ports.ts';
 import { program } from './program.ts';
 
-/** A busy machine takes ten times as long as a quiet one. */
+/** A busy machine can be ten times slower than an idle one. */
 const readyWithinMsDefault = 120_000;
 const logKept = 200_000;
 
@@ -35,23 +35,22 @@ export const quickFlags: readonly string[] = [
 export interface RealClusterOptions {
   readonly nodes?: number;
   readonly engine?: 'lsm' | 'btree' | 'memory';
-  /** Further flags of `kindred server`, for all nodes. */
+  /** Extra `kindred server` flags for all nodes. */
   readonly flags?: readonly string[];
   /** The script that the nodes run. Default: see `program.ts`. */
   readonly program?: string;
-  /** Flags of the processes' Node, before the program. */
+  /** Node.js flags, which precede the script. */
   readonly nodeFlags?: readonly string[];
-  /** Where data directories are made; default a temporary one, removed at the end. */
+  /** The parent of the data directories. Defaults to a temporary directory that is removed afterward. */
   readonly directory?: string;
-  /** How long the nodes may take to start; longer for tests that run beside much else. */
+  /** The startup timeout. Raise it for tests that run under heavy load. */
   readonly readyWithinMs?: number;
-  /** With which the clients of the nodes connect. Default: plain text. */
+  /** The credentials for client connections. Defaults to plaintext. */
   readonly credentials?: ChannelCredentials | undefined;
-  /** Where nodes differ from each other. Further flags come after the others, so that they win. */
+  /** Per-node overrides. Their flags come last and take precedence. */
   readonly of?: (id: string) => NodeDifference;
 }
 
-/** What one node has of its own. */
 export interface NodeDifference {
   readonly data?: string;
   readonly flags?: readonly string[];
@@ -61,7 +60,7 @@ export class RealNode {
   readonly id: string;
   readonly ports: { readonly client: number; readonly peer: number; readonly http: number };
   readonly data: string;
-  /** Where it listens. */
+  /** The listen host. */
   readonly host: string;
   readonly keyValue: KeyValueServiceClient;
   readonly diagnostics: DiagnosticServiceClient;
@@ -96,7 +95,7 @@ export class RealNode {
     this.topology = createClient(TopologyServiceDefinition, this.channel);
   }
 
-  /** What the process has logged, its last part. */
+  /** The tail of the process's log. */
   get log(): string {
     return this.#log;
   }
@@ -105,13 +104,13 @@ export class RealNode {
     return this.#child?.pid;
   }
 
-  /** What starts from now on is the program below `checkout`: another release, say. */
+  /** Makes later starts run the program in `checkout`, such as another release. */
   runsFrom(checkout: string): void {
     const at = this.#command.findIndex((argument) => /\/(src\/main\.ts|bin\/kindred\.js)$/.test(argument));
     this.#command = this.#command.with(at, join(checkout, 'src/main.ts'));
   }
 
-  /** Starts the process, with further flags if given, for this time only. Its log begins anew. */
+  /** Starts the process with a fresh log. `furtherFlags` applies to this start only. */
   start(furtherFlags: readonly string[] = []): void {
     this.#log = '';
     const [command, ...rest] = this.#command as [string, ...string[]];
@@ -127,12 +126,12 @@ export class RealNode {
     );
   }
 
-  /** Resolves with the exit code, or the name of the signal. */
+  /** Resolves with the exit code or the signal name. */
   get exited(): Promise<number | string> {
     return this.#exited;
   }
 
-  /** Sends the signal and waits until the process is gone. */
+  /** Sends the signal and waits for the process to exit. */
   async kill(signal: NodeJS.Signals): Promise<number | string> {
     this.#child?.kill(signal);
     return await this.#exited;
@@ -142,7 +141,7 @@ export class RealNode {
     this.#child?.kill(signal);
   }
 
-  /** Waits until /readyz says so. Throws with the log when the process exits or takes too long. */
+  /** Waits until /readyz succeeds. Throws with the log if the process exits or times out. */
   async ready(withinMs: number = readyWithinMsDefault): Promise<void> {
     const deadline = performance.now() + withinMs;
     const gone = this.#exited.then((code) => `exited with ${code}`);
@@ -193,7 +192,7 @@ export class RealCluster {
     return cluster;
   }
 
-  /** The cluster with nothing started yet. */
+  /** Creates the cluster without starting any nodes. */
   static async plan(options: RealClusterOptions = {}): Promise<RealCluster> {
     const {
       nodes: count = 3,
@@ -228,7 +227,7 @@ export class RealCluster {
         '--cluster-id',
         'test',
       ];
-      // The IPC channel ends the node when the test's process dies, however that happens.
+      // The IPC channel makes the node exit if the test process dies for any reason.
       const command = [
         process.execPath,
         ...nodeFlags,
@@ -263,7 +262,7 @@ export class RealCluster {
   }
 }
 
-/** Waits for a condition. Throws when it does not come true in time, with the last error if there was one. */
+/** Polls until the condition is true. On timeout, throws with the last error as the cause. */
 export async function until(condition: () => Promise<boolean>, withinMs = 60_000): Promise<void> {
   const deadline = performance.now() + withinMs;
   let last: unknown;
@@ -273,7 +272,8 @@ export async function until(condition: () => Promise<boolean>, withinMs = 60_000
     } catch (error) {
       last = error;
     }
-    if (performance.now() > deadline) throw new Error(`not within ${withinMs} ms`, { cause: last });
+    if (performance.now() > deadline)
+      throw new Error(`condition not met within ${withinMs} ms`, { cause: last });
     await pause(50);
   }
 }

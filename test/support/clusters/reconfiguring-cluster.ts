@@ -1,4 +1,4 @@
-/** Members that change their cluster map, with real stores in memory and a network that always works. Time stands still until a test moves it. */
+/** Members that change their cluster map, with real in-memory stores, a reliable network and a manual clock. */
 
 import { crc32 } from 'node:zlib';
 import { parseConfig } from '../../../src/config/parse-config.ts';
@@ -23,12 +23,12 @@ export interface ReconfiguringMember {
   readonly layout: ClusterLayout;
   readonly identity: IdentityStore;
   readonly reconfiguration: Reconfiguration;
-  /** The steps of the maps that it has taken. */
+  /** The phases of the maps that the member has adopted. */
   readonly steps: string[];
   isUp: boolean;
-  /** Whether it answers new connections while the others take it for down. */
+  /** Whether the member accepts new connections while its peers consider it down. */
   responses: boolean;
-  /** Whether it says that it has done its part of any change. */
+  /** Whether the member reports its part of every change as done. */
   isDone: boolean;
   /** See `ChangeProgress`. */
   droppedUpTo: number;
@@ -38,7 +38,7 @@ export interface ReconfiguringMember {
 export class ReconfiguringCluster {
   readonly env: FakeEnv = new FakeEnv();
   readonly members: Map<string, ReconfiguringMember> = new Map();
-  /** Nodes that wait to be added. */
+  /** Nodes that are waiting to be added. */
   readonly waiting: MapMember[] = [];
   readonly #plans = new Map<string, string>();
   readonly #ids: readonly string[];
@@ -74,7 +74,7 @@ export class ReconfiguringCluster {
     );
     await this.settle();
     const identity = await opening;
-    // Each member hears at another time how much space a node has left.
+    // Members see different values for a node's free space, because they receive it at different times.
     const waiting = () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) }));
     const progress = () => this.#progressOf(member);
     const log = Object.assign(silentLogger(), {
@@ -135,7 +135,7 @@ export class ReconfiguringCluster {
     return member;
   }
 
-  /** Resolves when nothing more happens without time passing. */
+  /** Runs until idle without advancing time. */
   async settle(): Promise<void> {
     for (let ticks = 0; ticks < 30; ticks++) {
       this.env.settle();
@@ -150,7 +150,7 @@ export class ReconfiguringCluster {
     }
   }
 
-  /** What a promise resolves with while time passes. */
+  /** Advances time until the promise settles, and returns its value. */
   async outcomeOf<Value>(promise: Promise<Value>): Promise<Value> {
     let isOver = false;
     const over = promise.finally(() => {

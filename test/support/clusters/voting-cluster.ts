@@ -1,7 +1,7 @@
 /**
- * Members that decide on cluster maps, with the real code of `src/reconfiguration`, on a network and disks that do what a seed says: messages
- * come late, twice or never, processes die with what is not yet on their disk, and disks are lost. Operators may recover the cluster, too, who
- * take different members for lost that all live.
+ * Members that vote on cluster maps using the real code in `src/reconfiguration`, with seeded faults. Messages are delayed,
+ * duplicated or lost, crashes lose unflushed writes, and disks are lost. Operators may also run conflicting recoveries that declare
+ * live members lost.
  */
 
 import {
@@ -26,22 +26,22 @@ import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposa
 import type { AskMember } from '../../../src/reconfiguration/member-calls.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
 
-/** What can be wrong with a cluster, to see that the judge finds it. */
+/** Planted bugs that the checker must find. */
 export type VotingFlaw =
-  /** A process says that it has stored a vote before the vote is on the disk. */
+  /** A process reports a vote as stored before it is on disk. */
   | 'votes-not-stored'
-  /** An empty disk votes under the id of the disk before it. */
+  /** An empty disk votes under the ID of the previous disk. */
   | 'votes-follow-the-node'
-  /** A recovery needs only most of the survivors. */
+  /** A recovery needs only a majority of the survivors. */
   | 'most-survivors-recover'
-  /** A vote on an ordinary map takes the place of those on recovered ones. */
+  /** A vote on an ordinary map overwrites the votes on recovered maps. */
   | 'one-vote-at-a-time'
-  /** A survivor votes for a recovery that starts from another map than its own. */
+  /** A survivor votes for a recovery that starts from a map other than its own. */
   | 'any-map-is-recovered';
 
 export interface VotingOptions {
   readonly flaw?: VotingFlaw;
-  /** Whether operators recover the cluster. */
+  /** Whether operators run recoveries. */
   readonly recovers?: boolean;
 }
 
@@ -59,14 +59,14 @@ interface Process {
 interface Member {
   readonly id: NodeId;
   disk: Disk;
-  /** What the process has written and the disk has not yet, oldest first. */
+  /** Unflushed writes, oldest first. */
   writes: (() => void)[];
   process: Process;
 }
 
-/** Something that may happen at any time, in any order. */
+/** An event that may fire at any time and in any order. */
 interface Event {
-  /** Nothing happens if that process has ended. */
+  /** The event is dropped if this process has exited. */
   readonly process: Process | undefined;
   readonly run: () => void;
 }
@@ -90,21 +90,21 @@ function firstMapOf(ids: readonly NodeId[]): ClusterMap {
 }
 
 export class VotingCluster {
-  /** Two maps that were decided under one number, or a map that a survivor has agreed to undo. */
+  /** Set if two maps were decided with the same version, or a survivor agreed to undo a map. */
   violation: string | undefined;
   readonly #random: SeededRandom;
   readonly #flaw: VotingFlaw | undefined;
   readonly #recovers: boolean;
-  /** Whom each of two operators takes for lost. Only the first member survives for both. */
+  /** The members that each of two operators considers lost. Only the first member is a survivor for both. */
   readonly #lost: readonly (readonly NodeId[])[];
-  /** The maps that recoveries started from, by the number of the recovered map. */
+  /** The base map of each recovery, keyed by the version of the recovered map. */
   readonly #recovered = new Map<number, ClusterMap>();
   readonly #firstMap: ClusterMap;
   readonly #members: Member[];
   readonly #decided = new Map<number, string>();
-  /** Messages under way, and pauses. */
+  /** In-flight messages and delays. */
   readonly #events: Event[] = [];
-  /** Ends of somebody's patience. Most come when the answer is there. */
+  /** Pending timeouts. Most fire after the response has arrived. */
   readonly #waits: Event[] = [];
   #stores = 0;
   #proposals = 0;
@@ -121,7 +121,7 @@ export class VotingCluster {
     this.#members = ids.map((id) => this.#start({ id, disk: this.#newDisk() }));
   }
 
-  /** How many maps were decided. */
+  /** The number of decided maps. */
   get decided(): number {
     return this.#decided.size;
   }
@@ -129,12 +129,12 @@ export class VotingCluster {
   async run(steps: number): Promise<void> {
     for (let step = 0; step < steps && this.violation === undefined; step++) {
       this.#act(this.#random.pick(this.#members));
-      // All that follows at once has happened after that.
+      // Let pending promise callbacks run.
       await new Promise(setImmediate);
     }
   }
 
-  /** Everything that is under way comes to its end, and all members tell each other their maps. Resolves with the numbers of these. */
+  /** Finishes everything in flight and lets all members exchange maps. Resolves with their map versions. */
   async settle(): Promise<readonly number[]> {
     this.#isQuiet = true;
     for (let round = 0; round < 3; round++) {
@@ -155,7 +155,7 @@ export class VotingCluster {
     if (dice < 15) this.#propose(member);
     else if (dice < 25) this.#tell(member, random.pick(this.#members));
     else if (dice < 30) this.#restart(member, member.disk);
-    // One disk is never lost: if all were, nobody could know what was decided.
+    // One disk is never lost, because losing all of them would erase what was decided.
     else if (dice < 32 && member !== this.#members[0]) this.#restart(member, this.#newDisk(member));
     else if (dice < 350) member.writes.shift()?.();
     else if (dice < 370) this.#happen(this.#waits);
@@ -167,7 +167,7 @@ export class VotingCluster {
     if (events.length === 0) return;
     const at = random.below(events.length);
     const { process, run } = events[at] as Event;
-    // Now and then it happens again later.
+    // Occasionally keep the event, so that it fires again.
     if (!random.percent(5)) events.splice(at, 1);
     if (process === undefined || this.#members.some((member) => member.process === process)) run();
   }
@@ -231,7 +231,7 @@ export class VotingCluster {
     return { id, disk, writes, process: { keeper, layout } };
   }
 
-  // ---- What members do
+  // ---- Member actions
 
   #propose({ process }: Member): void {
     const { map } = process.layout;
@@ -256,7 +256,7 @@ export class VotingCluster {
     this.#decide(process, next, electorateOf(map, next.change?.without));
   }
 
-  /** An operator gives members up, whether they are lost or not. */
+  /** Runs a recovery that declares members lost, whether or not they are. */
   #recover({ id, process }: Member): void {
     const { map } = process.layout;
     const lost = this.#random.pick(this.#lost);
@@ -333,17 +333,17 @@ export class VotingCluster {
     if (this.#flaw === 'any-map-is-recovered' && start !== undefined && map.number < call.number)
       layout.map = start;
     const voting = keeper.calls().voteOnMap(call, context);
-    // The voter has looked at it.
+    // The voter has already read the substituted map.
     layout.map = map;
     const reply = await voting;
     if (reply.$case !== 'mapVote') return undefined;
     const isFor = reply.value.granted && call.map !== '';
     if (isFor && start !== undefined && recoveredNumber(map.number) !== call.number)
-      this.violation ??= `${node} has map ${map.number}, and votes for a recovery from map ${start.number}`;
+      this.violation ??= `${node} has map ${map.number} but voted for a recovery from map ${start.number}`;
     return reply.value;
   }
 
-  /** The question and the answer are events, and so is the end of the caller's patience. */
+  /** Schedules the request, the response and the caller's timeout as separate events. */
   #call<Reply>(
     caller: Process,
     node: NodeId,
@@ -356,7 +356,7 @@ export class VotingCluster {
       };
       const query = (): void => {
         ask(this.#memberOf(node).process).then(response, () => {
-          this.violation ??= `${node} has heard of two maps with one number`;
+          this.violation ??= `${node} has seen two maps with the same version`;
         });
       };
       if (this.#isQuiet || !this.#random.percent(10)) this.#events.push({ process: undefined, run: query });
@@ -367,7 +367,7 @@ export class VotingCluster {
     });
   }
 
-  /** An operator takes the last member for lost, whether it is or not. */
+  /** A change that declares the last member lost, whether or not it is. */
   get #lastLost(): LayoutChange {
     const { id } = this.#members.at(-1) as Member;
     return { step: 'copy', other: this.#firstMap.present, without: [id] };

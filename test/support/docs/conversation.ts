@@ -1,5 +1,3 @@
-/** Talking to a process line by line, as somebody at a terminal does: for the examples of the documentation. */
-
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -7,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const stepMs = 120_000;
 
-/** A process that is written lines to and read lines from, one reader at a time. */
+/** Drives an interactive process line by line, for the examples in the docs. Supports one reader at a time. */
 export class Conversation {
   readonly process: ChildProcess;
   readonly lines: string[] = [];
@@ -33,7 +31,7 @@ export class Conversation {
     this.process.stdin?.write(`${line}\n`);
   }
 
-  /** Waits until a line from `from` on passes `isLast`, and returns the lines before it. */
+  /** Waits for a line at or after `from` that satisfies `isLast`, and returns the lines before it. */
   async until(isLast: (line: string) => boolean, from: number): Promise<readonly string[]> {
     const deadline = AbortSignal.timeout(stepMs);
     for (let index = from; ; ) {
@@ -42,8 +40,8 @@ export class Conversation {
         index++;
       }
       const printed = this.lines.slice(from).join('\n');
-      if (deadline.aborted) throw new Error(`not within ${stepMs} ms; printed so far:\n${printed}`);
-      if (this.process.exitCode !== null) throw new Error(`the process has ended; it printed:\n${printed}`);
+      if (deadline.aborted) throw new Error(`timed out after ${stepMs} ms; output so far:\n${printed}`);
+      if (this.process.exitCode !== null) throw new Error(`the process exited; output:\n${printed}`);
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
         deadline.addEventListener('abort', () => resolve(), { once: true });

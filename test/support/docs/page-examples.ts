@@ -1,6 +1,6 @@
 /**
- * Runs the examples of a page as they stand there, in order: commands of a shell, and lines typed into the terminal of `kindred dev`.
- * Nodes take their time to notice things, so that a command which shows something is repeated until it shows what the page says.
+ * Runs a page's examples verbatim and in order, both shell commands and input to `kindred dev`. Nodes need time to detect changes,
+ * so read-only commands are retried until their output matches the page.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -14,15 +14,15 @@ import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
 const withinMs = 60_000;
 
 export interface PageOptions {
-  /** How many nodes `kindred dev` starts. */
+  /** The number of nodes that `kindred dev` starts. */
   readonly nodes: number;
-  /** How many the page has in the end. Default: as many. */
+  /** The number of nodes at the end of the page. Defaults to `nodes`. */
   readonly nodesMax?: number;
-  /** The data directory that the page names. */
+  /** The data directory used in the page. */
   readonly data: string;
 }
 
-/** A cluster and a shell for one page. The page has the default ports and a fixed directory, the cluster others. */
+/** A cluster and a shell for one page. Translates the page's default ports and fixed directory to the cluster's own. */
 export class PageExamples {
   readonly #page: PageOptions;
   readonly #portBase: number;
@@ -60,14 +60,14 @@ export class PageExamples {
   }
 
   async stop(): Promise<void> {
-    // Nodes that the page started in the background.
+    // Stop the nodes that the page started in the background.
     await this.#say('kill $(jobs -p) 2>/dev/null; wait');
     await this.#shell.end('SIGKILL');
     await this.#cluster.end('SIGTERM');
     rmSync(this.#data, { recursive: true, force: true });
   }
 
-  /** What the command prints. */
+  /** Runs a shell command and returns its output. */
   async #say(command: string): Promise<string> {
     const from = this.#shell.lines.length;
     const mark = `end-of-command-${++this.#marks}`;
@@ -90,7 +90,7 @@ export class PageExamples {
     }
   }
 
-  /** Every expected line comes, in order; the log of the nodes may come between. */
+  /** Expects the page's lines in order, and allows node logs between them. */
   async #runInCluster(step: TranscriptStep): Promise<void> {
     let from = this.#cluster.lines.length;
     this.#cluster.say(step.command);
@@ -106,7 +106,7 @@ export class PageExamples {
           return `:${this.#portBase + 100 * (Number(kind) - 74) + Number(index)}`;
         })
         .replaceAll(this.#page.data, this.#data)
-        // npx passes no signal on.
+        // npx doesn't forward signals.
         .replaceAll('npx kindred server', `exec ${process.execPath} src/main.ts server`)
     );
   }
@@ -119,7 +119,7 @@ export class PageExamples {
   }
 }
 
-/** Only what shows something may be repeated, and what is refused until the nodes have noticed that others are gone. */
+/** Allows retries only for read-only commands and for those that are rejected until the nodes detect a failure. */
 function mayBeRepeated({ command }: TranscriptStep): boolean {
   return /^npx kindred (status|get|divergence|repair|cluster (status|plan|recover))/.test(command);
 }

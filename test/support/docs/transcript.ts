@@ -1,27 +1,27 @@
 /**
- * Transcripts in documentation, run as they stand: ```console blocks with `$ ` before commands of a shell, `dev> ` before
- * lines typed into the terminal of `kindred dev`, and the output below each.
+ * Parses and checks transcripts in the docs. In a ```console block, `$ ` precedes a shell command, `dev> ` precedes input to
+ * `kindred dev`, and the expected output follows each.
  *
- * In an expected output `...` stands for anything: within a line, or alone in a line for any lines or any members of a JSON
- * object. What differs from run to run (contexts, replica ids, times) must differ consistently: the first time a name is
- * seen in the page it is bound to what is printed, and later commands are given the bound one.
+ * In expected output, `...` is a wildcard. On a line of its own, it matches any lines or any members of a JSON object. Values that
+ * vary between runs (contexts, replica IDs, times) must vary consistently. The first occurrence of such a value is bound to the
+ * actual output, and later commands use the bound value.
  */
 
-/** One command and what the page says it prints. */
+/** One command and its expected output. */
 export interface TranscriptStep {
   readonly prompt: 'shell' | 'cluster';
   readonly command: string;
   readonly expected: readonly string[];
-  /** Line of the command in the page, from 1. */
+  /** The command's line number in the page, starting at 1. */
   readonly line: number;
 }
 
-/** What stood in the page, and what stands in its place in this run. Both ways, so that two names never mean one thing. */
+/** A one-to-one mapping between the values in the page and the actual values in this run. */
 export class Bindings {
   readonly #actual = new Map<string, string>();
   readonly #written = new Map<string, string>();
 
-  /** True when `written` stands for `actual` from now on, or did already. */
+  /** Binds `written` to `actual`. Returns false if that conflicts with an existing binding. */
   bind(written: string, actual: string): boolean {
     const bound = this.#actual.get(written);
     if (bound !== undefined) return bound === actual;
@@ -31,7 +31,7 @@ export class Bindings {
     return true;
   }
 
-  /** `text` with everything that is bound in place of what was written. */
+  /** Replaces every bound value in `text` with its actual value. */
   apply(text: string): string {
     let result = text;
     for (const [written, actual] of this.#actual) result = result.replaceAll(written, actual);
@@ -53,7 +53,7 @@ export class Bindings {
 
 const prompts = { '$ ': 'shell', 'dev> ': 'cluster' } as const;
 
-/** The steps of all ```console blocks of a page, in order. Throws at output without a command. */
+/** Returns the steps of all ```console blocks in a page, in order. Throws if output has no command. */
 export function transcriptOf(page: string): readonly TranscriptStep[] {
   const steps: { prompt: TranscriptStep['prompt']; command: string; expected: string[]; line: number }[] = [];
   let inside = false;
@@ -73,20 +73,20 @@ export function transcriptOf(page: string): readonly TranscriptStep[] {
         expected: [],
         line: index + 1,
       });
-    } else if (first) throw new Error(`line ${index + 1}: a console block begins with a prompt`);
+    } else if (first) throw new Error(`line ${index + 1}: a console block must begin with a prompt`);
     else steps.at(-1)?.expected.push(text);
     first = false;
   }
   return steps;
 }
 
-/** Why the output is not what the page says, or `undefined` when it is. Binds what it meets on the way. */
+/** Describes how the output differs from the page, or returns `undefined` if it matches. Binds varying values as it goes. */
 export function mismatch(
   expected: readonly string[],
   output: string,
   bindings: Bindings,
 ): string | undefined {
-  if (expected.length === 0) return output.trim() === '' ? undefined : 'nothing is to be printed';
+  if (expected.length === 0) return output.trim() === '' ? undefined : 'expected no output';
   const text = expected.join('\n');
   if (text.startsWith('{') && text.endsWith('}') && !text.includes(' is a message:')) {
     return jsonMismatch(text, output, bindings);
@@ -94,9 +94,9 @@ export function mismatch(
   return linesMismatch(expected, output.trimEnd().split('\n'), bindings);
 }
 
-/** Members whose values are new in every run. */
+/** Members whose values change in every run. */
 const bound = new Set(['context', 'writtenAt']);
-/** How many replicas had answered is a matter of timing, and so is whether one of them was still behind. */
+/** Members that depend on timing: how many replicas responded, and whether any was stale. */
 const untimed = new Set(['acked', 'synced', 'replicasAsked', 'replicasAnswered', 'replicasAgreed']);
 const optional = new Set(['repairStarted']);
 const elided = '...';
@@ -109,7 +109,7 @@ function jsonMismatch(expected: string, output: string, bindings: Bindings): str
   try {
     actual = JSON.parse(output);
   } catch {
-    return 'is no JSON';
+    return 'the output is not valid JSON';
   }
   return valueMismatch(JSON.parse(withMarks), actual, bindings, '');
 }
@@ -121,11 +121,11 @@ function valueMismatch(
   path: string,
 ): string | undefined {
   if (Array.isArray(expected)) {
-    if (!Array.isArray(actual)) return `${path} is no list`;
+    if (!Array.isArray(actual)) return `${path} is not an array`;
     return arrayMismatch(expected, actual, bindings, path);
   }
   if (typeof expected === 'object' && expected !== null) {
-    if (typeof actual !== 'object' || actual === null) return `${path} is no object`;
+    if (typeof actual !== 'object' || actual === null) return `${path} is not an object`;
     return objectMismatch(
       expected as Record<string, unknown>,
       actual as Record<string, unknown>,
@@ -146,11 +146,11 @@ function objectMismatch(
 ): string | undefined {
   if (expected[elided] === undefined) {
     const more = Object.keys(actual).filter((name) => !(name in expected) && !optional.has(name));
-    if (more.length > 0) return `${path} has ${more.join(', ')} too`;
+    if (more.length > 0) return `${path} has unexpected members: ${more.join(', ')}`;
   }
   const isDot = 'replica' in expected && 'epoch' in expected;
   if (isDot && !bindings.bind(actorText(expected), actorText(actual))) {
-    return `${path} is of ${actorText(actual)}, but ${actorText(expected)} stands for another actor`;
+    return `${path} has actor ${actorText(actual)}, but ${actorText(expected)} is bound to another actor`;
   }
   for (const [name, value] of Object.entries(expected)) {
     if (name === elided || (isDot && name !== 'counter')) continue;
@@ -160,7 +160,7 @@ function objectMismatch(
     if (untimed.has(name) && typeof found === 'number') continue;
     if (bound.has(name) && typeof value === 'string') {
       if (typeof found !== 'string' || !bindings.bind(value, found))
-        return `${at} is ${JSON.stringify(found)}, but ${value} stands for something else`;
+        return `${at} is ${JSON.stringify(found)}, but ${value} is bound to another value`;
       continue;
     }
     const problem = valueMismatch(value, found, bindings, at);
@@ -173,7 +173,7 @@ function actorText(dot: Record<string, unknown>): string {
   return `${dot['replica']}:${dot['epoch']}`;
 }
 
-/** In any order: versions are sorted by replica id, which is random. */
+/** Ignores order, because versions are sorted by their random replica IDs. */
 function arrayMismatch(
   expected: readonly unknown[],
   actual: readonly unknown[],
@@ -198,9 +198,9 @@ function arrayMismatch(
   return problem;
 }
 
-/** The actor in `53a19d:3:1` (the end of a replica id, and an epoch) and times, in the tables of the command line. */
+/** Matches the actor in a dot like `53a19d:3:1` (a replica ID suffix and an epoch) in CLI tables. */
 const actorPattern = /\b[0-9a-f]{6,14}:\d+(?=:\d+)/g;
-/** The name of a plan, where it is printed first. */
+/** Matches a plan ID where it is first printed. */
 const planPattern = /(?<=^plan )[0-9a-f]{6}\b/g;
 const timePattern = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+Z/g;
 
@@ -210,7 +210,7 @@ function linesMismatch(
   bindings: Bindings,
 ): string | undefined {
   const [line, ...rest] = expected;
-  if (line === undefined) return actual.length === 0 ? undefined : `"${actual[0]}" is printed too`;
+  if (line === undefined) return actual.length === 0 ? undefined : `unexpected line "${actual[0]}"`;
   if (line.trim() === elided) {
     let problem: string | undefined;
     for (let skipped = 0; skipped <= actual.length; skipped++) {
@@ -224,7 +224,7 @@ function linesMismatch(
     return problem;
   }
   if (actual[0] === undefined) return `"${line}" is missing`;
-  if (!lineMatches(line, actual[0], bindings)) return `"${actual[0]}" is not "${line}"`;
+  if (!lineMatches(line, actual[0], bindings)) return `"${actual[0]}" does not match "${line}"`;
   return linesMismatch(rest, actual.slice(1), bindings);
 }
 

@@ -1,4 +1,4 @@
-/** The memory engine with a hand on its writes: they wait, fail, or are followed by damage when a test says so. */
+/** An in-memory engine that lets a test block writes, inject failures and corrupt data. */
 
 import {
   EngineError,
@@ -11,14 +11,14 @@ import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 export class ControlledEngine implements StorageEngine {
   readonly kind = 'memory';
   readonly tailDropped = false;
-  /** Set: every write and read fails with it. */
+  /** If set, every read and write fails with this error. */
   failure: EngineError | undefined;
   writes = 0;
   syncedWrites = 0;
   readonly #engine: StorageEngine = openMemoryEngine();
   #held: PromiseWithResolvers<void> | undefined;
 
-  /** From now on writes wait until `release`. */
+  /** Blocks writes until `release` is called. */
   hold(): void {
     this.#held ??= Promise.withResolvers<void>();
   }
@@ -28,7 +28,7 @@ export class ControlledEngine implements StorageEngine {
     this.#held = undefined;
   }
 
-  /** Stores what is under a key of `range` again, as `change` makes it. */
+  /** Rewrites the stored values in `range` with `change`. */
   async replace(
     range: KeyRange,
     change: (value: Uint8Array, key: Uint8Array) => Uint8Array,
@@ -41,7 +41,7 @@ export class ControlledEngine implements StorageEngine {
     return count;
   }
 
-  /** Another engine that holds what this one does now, as a snapshot of a volume would. */
+  /** Returns a copy of this engine, like a volume snapshot. */
   async copy(): Promise<ControlledEngine> {
     const copy = new ControlledEngine();
     for await (const [key, value] of this.#engine.entries({
@@ -83,7 +83,6 @@ export class ControlledEngine implements StorageEngine {
   }
 }
 
-/** What a disk that has broken says. */
 export function brokenDisk(): EngineError {
   return new EngineError('io-error', 'the disk is broken');
 }

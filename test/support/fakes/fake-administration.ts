@@ -1,6 +1,6 @@
 /**
- * Changes of members without other nodes: real plans and a real layout, and a test says when the next step comes. Served on a real
- * client port.
+ * Membership changes without other nodes, served on a real client port. Plans and layouts are real, and the test advances the
+ * phases.
  */
 
 import { clusterService } from '../../../src/api/admin/cluster-service.ts';
@@ -55,17 +55,17 @@ const portsOf = (index: number) => ({
   http_port: 7600 + index,
 });
 
-/** Members n1, n2 and n3, with three copies of each key in 64 partitions; n4 and n5 wait. */
+/** Has members n1, n2 and n3, with 64 partitions and three replicas. Nodes n4 and n5 are waiting to join. */
 export class FakeAdministration implements Administration {
   readonly layout: ClusterLayout;
   readonly wishes: ChangeWish[] = [];
-  /** What the next call is refused with. */
+  /** The rejection to return from the next call. */
   refusal: Rejection | undefined;
   change: ObservedChange | undefined;
   waitsFor: readonly string[] = [];
   progress: ReadonlyMap<string, ChangeProgress> = new Map();
   lost: readonly NodeId[] = [];
-  /** Members that do not answer. */
+  /** Members that don't respond. */
   silent: readonly NodeId[] = [];
   #waiting: readonly MapMember[];
   readonly #plans = new Map<string, Arrangement>();
@@ -188,14 +188,14 @@ export class FakeAdministration implements Administration {
     return this.decide(change.map.present, change.map.change);
   }
 
-  /** The present members and the change from now on. */
+  /** Installs a new map with these members and this change. */
   decide(present: Arrangement, change: LayoutChange | undefined): DecidedMap {
     const map: ClusterMap = { ...this.layout.map, number: this.layout.version + 1, present, change };
     this.layout.adopt(map);
     return { kind: 'decided', map };
   }
 
-  /** The change ends: its new members are the only ones. */
+  /** Finishes the change, which leaves only its new members. */
   finish(): void {
     const { change, present } = this.layout.map;
     this.change = { state: 'done', mapNumber: this.layout.version + 1, durationMs: 65_000 };
@@ -227,7 +227,7 @@ function topologyOf(administration: FakeAdministration): TopologyDependencies {
   };
 }
 
-/** A client port with ClusterService, and TopologyService for who is up. */
+/** Starts a client port with ClusterService, and with TopologyService for node liveness. */
 export async function startClusterPort(
   administration: FakeAdministration,
 ): Promise<{ readonly address: string; close(): Promise<void> }> {

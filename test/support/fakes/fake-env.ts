@@ -1,4 +1,4 @@
-/** An `Env` whose time stands still until a test moves it: timers fire in order of time, then of their making. */
+/** An `Env` with a manual clock. Timers fire in order of deadline, then of creation. */
 
 import type { Clock, Env, Random, Timer, Timers } from '../../../src/env/env.ts';
 import type { RarePath } from '../../../src/env/rare-path.ts';
@@ -14,7 +14,7 @@ export class FakeEnv implements Env {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  /** The rare paths that are taken whenever they are met. A test adds what it wants to see. */
+  /** The enabled fault injection points, which trigger every time they are reached. */
   readonly rarePaths: Set<RarePath> = new Set();
   readonly rarePath = (path: RarePath): boolean => this.rarePaths.has(path);
   #nowMs = 0;
@@ -43,22 +43,21 @@ export class FakeEnv implements Env {
     };
   }
 
-  /** Timers that are set and have not fired. */
   get timersPending(): number {
     return this.#tasks.length;
   }
 
-  /** Runs what waits for the end of this tick, and what that leaves for the next ones, without moving time. */
+  /** Runs deferred callbacks, including any that they schedule, without advancing time. */
   settle(): void {
     for (let ticks = 0; this.#endOfTick.length > 0; ticks++) {
-      if (ticks > 100_000) throw new Error('100,000 ticks without time passing: something goes in circles');
+      if (ticks > 100_000) throw new Error('likely infinite loop: 100,000 ticks without time passing');
       const due = this.#endOfTick;
       this.#endOfTick = [];
       for (const run of due) run();
     }
   }
 
-  /** Moves time on, firing everything on the way. */
+  /** Advances time and fires every timer that becomes due. */
   advance(durationMs: number): void {
     const untilMs = this.#nowMs + durationMs;
     this.settle();
@@ -84,7 +83,7 @@ export class FakeEnv implements Env {
     this.#nowMs = untilMs;
   }
 
-  /** Moves the clock without firing anything: what a process that was stopped sees when it goes on. */
+  /** Advances the clock without firing timers, as when a paused process resumes. */
   stall(durationMs: number): void {
     this.#nowMs += durationMs;
   }

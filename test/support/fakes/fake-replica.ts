@@ -1,4 +1,4 @@
-/** A replica as the coordinator calls it, in memory: holds one record, and answers, is silent or fails as a test says. */
+/** An in-memory replica for coordinator tests. It holds one record, and responds, hangs or fails as configured. */
 
 import { crc32 } from 'node:zlib';
 import {
@@ -16,7 +16,7 @@ import type { ReplicaFailureReason } from '../../../src/core/coordinator/failure
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { Env } from '../../../src/env/env.ts';
 
-/** `answer`: at once, before the call returns. `silent`: never, until the call's own time-out. */
+/** `answer` responds synchronously. `silent` never responds, so the call times out. */
 export type Manner = 'answer' | 'silent' | ReplicaFailureReason;
 
 export class FakeReplica implements ReplicaClient {
@@ -27,12 +27,12 @@ export class FakeReplica implements ReplicaClient {
   merging: Manner = 'answer';
   finding: FindResponse | 'silent' = { kind: 'unseen' };
   keeping: KeepResponse | 'silent' = { kind: 'stored' };
-  /** For whom this node was asked to keep a hint, in order. */
+  /** The replicas for which this node was asked to store a hint, in order. */
   readonly keptFor: NodeId[] = [];
   forwarding: ForwardResponse | 'silent' = { kind: 'failed', reason: 'not-sent' };
   /** Every call, in order: `read`, `digest`, `merge`, `find`, `keep`, `forward`. */
   readonly calls: string[] = [];
-  /** Answers everything twice, as no replica should. */
+  /** Sends every response twice, which a real replica never should. */
   stutters = false;
 
   constructor(node: NodeId, env: Env) {

@@ -1,6 +1,6 @@
 /**
- * `ClientTransport` to the real client service in this process, over a coordination in memory: what a correct store says,
- * without a network. Messages are encoded on the way. Requests and answers may be lost.
+ * A `ClientTransport` that calls the real client service in-process, backed by an in-memory coordination. It behaves like a correct
+ * store without a network. Messages are still encoded, and requests and responses may be lost.
  */
 
 import { keyValueService } from '../../../src/api/key-value/key-value-service.ts';
@@ -43,18 +43,18 @@ import type { SeededRandom } from './seeded-random.ts';
 export interface InProcessStoreOptions {
   readonly clusterId: string;
   readonly buckets: readonly Bucket[];
-  /** Requests and answers that are lost, in percent each. */
+  /** The percentage of requests, and of responses, that are lost. */
   readonly lossPercent: number;
 }
 
-/** One store behind any number of doors. */
+/** One store shared by any number of transports. */
 export class InProcessStore {
   readonly coordination: MemoryCoordination;
   readonly env: Env;
   readonly random: SeededRandom;
   readonly options: InProcessStoreOptions;
   readonly incidents: unknown[] = [];
-  // biome-ignore lint/suspicious/noExplicitAny: handlers by the name of their method
+  // biome-ignore lint/suspicious/noExplicitAny: handlers are keyed by method name
   readonly handlers: Readonly<Record<string, any>>;
 
   constructor(env: Env, random: SeededRandom, options: InProcessStoreOptions) {
@@ -231,7 +231,7 @@ export class InProcessTransport implements ClientTransport {
     };
   }
 
-  /** What the other end makes of a message. */
+  /** Encodes and decodes a message, as the network would. */
   #passed(method: MethodName, side: 'requestType' | 'responseType', message: unknown): unknown {
     const codec = KeyValueServiceDefinition.methods[method][side] as {
       encode(message: unknown): { finish(): Uint8Array };
@@ -240,7 +240,9 @@ export class InProcessTransport implements ClientTransport {
     return codec.decode(codec.encode(message).finish());
   }
 
-  /** There and back, each taking some time, unless it is lost. `arrived` runs its task when that part of an answer is back. */
+  /**
+   * Simulates a round trip with latency and loss in each direction. `arrived` runs its task when that part of the response arrives.
+   */
   #call<A>(
     { timeoutMs }: CallOptions,
     serve: (arrived: (task: () => void) => void) => Promise<A>,

@@ -1,10 +1,11 @@
-/** Real connections whose long waits are over when a test says so. */
-
 import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { FakeEnv } from './fake-env.ts';
 
-/** An environment whose timers of a second and more wait until the test moves time, and in which no time varies. */
+/**
+ * Returns an environment for real connections, without jitter, in which timers of one second or more fire only when the test
+ * advances `late`.
+ */
 export function withLateTimers(): { readonly env: Env; readonly late: FakeEnv } {
   const env = systemEnv();
   const late = new FakeEnv();

@@ -1,6 +1,6 @@
 /**
- * The memory engine with a memory that fails: a kill leaves what was applied, a loss of power leaves of all that was not synced
- * any part of it, older or newer. Whatever an engine may do is among that, and more.
+ * An in-memory engine that simulates crashes. A kill keeps every applied write. A power failure keeps an arbitrary subset of the
+ * unsynced writes, regardless of their order. This covers everything that a real engine can do, and more.
  */
 
 import type { EngineOperation, KeyRange, StorageEngine } from '../../../src/storage/engine.ts';
@@ -19,7 +19,7 @@ export class LossyEngine implements StorageEngine {
   readonly #underWay = new Set<Batch>();
   #dead = false;
 
-  /** An engine that holds what a death of the process leaves, or a loss of power; of the rest `survives` is asked. This one is dead. */
+  /** Kills this engine and returns one with the surviving data. `survives` decides the fate of each write that may be lost. */
   async crash(kind: 'kill' | 'power', survives: () => boolean): Promise<LossyEngine> {
     this.#dead = true;
     const after = new LossyEngine();
@@ -50,7 +50,7 @@ export class LossyEngine implements StorageEngine {
 
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
     for await (const entry of this.#engine.entries(range)) {
-      // Walks take time, in which others write.
+      // Yield, so that writes can interleave with the scan.
       await tick();
       await this.#orNever();
       yield entry;

@@ -1,4 +1,4 @@
-/** Stands for linearizable keys where a test has none. */
+/** A stub for tests without linearizable buckets. */
 
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 

@@ -1,4 +1,4 @@
-/** A node that answers what a test tells it, and keeps what it was asked. Command lines run against it. */
+/** A fake node for CLI tests that returns scripted responses and records its requests. */
 
 import { PassThrough } from 'node:stream';
 import { Status as Code, createServer, type Metadata, type Server, ServerError } from 'nice-grpc';
@@ -47,11 +47,11 @@ import {
 } from '../../../src/gen/kindred/v1/watch.ts';
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-/** The context of every answer, and how the command line writes it. */
+/** The context in every response, and its CLI representation. */
 export const CONTEXT: Uint8Array = bytes('context!');
 export const CONTEXT_TEXT = 'Y29udGV4dCE';
 
-/** A version of a key. `seconds` is when it was written, after a fixed time. */
+/** Builds a version that was written `seconds` after a fixed time. */
 export function versionOf(text: string, dot: { replica: number; counter: number }, seconds = 0): Version {
   const own = { replica: dot.replica, epoch: 1, counter: dot.counter };
   return Version.create({
@@ -62,14 +62,14 @@ export function versionOf(text: string, dot: { replica: number; counter: number 
   });
 }
 
-/** The answer of a get that finds one version. */
+/** A get response with one version. */
 export const found = (text: string): Partial<GetResponse> => ({
   state: GetResponse_State.STATE_FOUND,
   versions: [versionOf(text, { replica: 255, counter: 1 })],
   context: CONTEXT,
 });
 
-/** The answer of a get that finds two versions. */
+/** A get response with two siblings. */
 export const raced = (): Partial<GetResponse> => ({
   state: GetResponse_State.STATE_CONFLICT,
   versions: [
@@ -81,7 +81,7 @@ export const raced = (): Partial<GetResponse> => ({
 
 type Failure = (context: { trailer: Metadata }) => never;
 
-/** A failure as a node sends it. */
+/** Builds a failure in the format that a node sends. */
 export function failureOf(code: Code, message: string, detail: Partial<ErrorDetail>): Failure {
   return ({ trailer }) => {
     const packed = {
@@ -128,16 +128,16 @@ class ScriptedNode {
     get: (request: GetRequest) => Partial<GetResponse>;
     put: (request: PutRequest) => Partial<PutResponse>;
     touch: (request: TouchRequest) => { readonly applied: boolean };
-    /** All messages of one watch. Then it ends as if the node drained. */
     scan: (request: ScanRequest) => readonly Parameters<typeof ScanResponse.create>[0][];
+    /** Returns all messages of one watch. The stream then ends as if the node were draining. */
     watch: (
       request: WatchRequest,
       context: { trailer: Metadata },
     ) => readonly Parameters<typeof WatchResponse.create>[0][];
   } = usualResponses;
-  /** When set, get and put answer nothing until the call is cancelled or its deadline passes. */
+  /** If set, get and put hang until the call is canceled or its deadline passes. */
   hangs = false;
-  /** When set, reads and writes end with it. */
+  /** If set, reads and writes fail with this error. */
   failure: Failure | undefined;
 
   reset(): void {
@@ -164,7 +164,7 @@ class ScriptedNode {
     });
     this.#server.add(BucketServiceDefinition, {
       async getBucket() {
-        throw new ServerError(Code.UNIMPLEMENTED, 'not asked for here');
+        throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
       },
       async listBuckets({ pageToken }) {
         return pageToken === ''
@@ -236,7 +236,7 @@ class ScriptedNode {
         }
       },
       async getWriteOutcome() {
-        throw new ServerError(Code.UNIMPLEMENTED, 'not asked for here');
+        throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
       },
       async *scan(request) {
         node.asked.scans.push(structuredClone(request));
@@ -248,7 +248,7 @@ class ScriptedNode {
   #topology(): TopologyServiceImplementation {
     const node = this;
     return {
-      // Ends at once: not asked for here.
+      // Not used by these tests, so the stream ends immediately.
       async *watchTopology() {},
       async getTopology() {
         const common = {
@@ -292,7 +292,7 @@ class ScriptedNode {
 
 const diagnostic: DiagnosticServiceImplementation = {
   async measureDivergence() {
-    throw new ServerError(Code.UNIMPLEMENTED, 'not asked for here');
+    throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
   },
   async inspectKey() {
     const red = versionOf('red', { replica: 255, counter: 1 });
@@ -333,7 +333,6 @@ const bucket = (name: string, ttlSeconds?: number): Bucket =>
     maxValueBytes: 1,
   });
 
-/** What a command line left behind. */
 export interface CommandResult {
   readonly code: number;
   readonly out: string;
@@ -346,13 +345,13 @@ export interface CommandOptions {
   readonly input?: string | Uint8Array;
   readonly environment?: Record<string, string>;
   readonly terminal?: boolean;
-  /** Somebody sits there who can be asked. */
+  /** Whether a user is present to answer prompts. */
   readonly asked?: boolean;
   readonly columns?: number;
   readonly outTaken?: () => Promise<unknown>;
 }
 
-/** A node for the tests of one file, and a way to run command lines against it. */
+/** Sets up a node for one test file, and a function that runs CLI commands against it. */
 export function useScriptedNode(): {
   readonly node: ScriptedNode;
   readonly run: (args: readonly string[], options?: CommandOptions) => Promise<CommandResult>;
@@ -364,7 +363,7 @@ export function useScriptedNode(): {
   return { node, run: (args, options) => runCommandLine(node.endpoint, args, options) };
 }
 
-/** Runs a command line in this process. `endpoint` is that of its environment. */
+/** Runs a CLI command in this process, with `endpoint` set in its environment. */
 export async function runCommandLine(
   endpoint: string,
   args: readonly string[],

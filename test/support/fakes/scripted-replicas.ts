@@ -1,4 +1,4 @@
-/** Homes that answer those who follow them as a test wants, so that a watch runs without a cluster. */
+/** Replicas with scripted responses, so that a watch can run without a cluster. */
 
 import { type NodeId, nodeId, partitionId } from '../../../src/core/identity.ts';
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
@@ -11,9 +11,9 @@ import type { WatchDependencies } from '../../../src/watch/watcher.ts';
 import type { FakeEnv } from './fake-env.ts';
 
 export interface ReplicasScript {
-  /** The homes of each partition. */
+  /** The replicas of each partition. */
   readonly homes: readonly (readonly string[])[];
-  /** `undefined`: it has nothing to tell yet. Logs begin, and are settled, by themselves. */
+  /** Returns `undefined` if the replica has nothing to report yet. Logs start and sync automatically. */
   readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
 }
 
@@ -30,7 +30,7 @@ const told: FollowedChanges = {
   end: 0,
 };
 
-/** `n1` is the node that the client watches through. */
+/** The client watches through `n1`. */
 export function scriptedReplicas(
   env: FakeEnv,
   { homes: replicas, response }: ReplicasScript,
@@ -62,10 +62,10 @@ export function scriptedReplicas(
   };
 }
 
-/** Lets time pass until it is so. */
+/** Advances time until the condition is true. */
 export async function passUntil(env: FakeEnv, condition: () => boolean): Promise<void> {
   for (let steps = 0; !condition(); steps++) {
-    if (steps === 1_000) throw new Error('it does not come to that');
+    if (steps === 1_000) throw new Error('the condition never became true');
     await new Promise(setImmediate);
     env.advance(20);
   }

@@ -1,4 +1,4 @@
-/** A real client port over a coordination in memory, with clients, for tests of the services and of the door. */
+/** A real client port with clients, backed by an in-memory coordination, for tests of the services and the gRPC server. */
 
 import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
 import { type Channel, type Client, createChannel, createClientFactory, type Metadata } from 'nice-grpc';
@@ -62,18 +62,18 @@ export interface ClientPortOptions extends Partial<ServerOptions> {
   readonly buckets?: readonly Bucket[];
   readonly gate?: Gate;
   readonly access?: CallerAccess;
-  /** Of linearizable buckets. Without it a test has none. */
+  /** Enables linearizable buckets. */
   readonly keyOperations?: KeyOperations;
   readonly audit?: OperationDependencies['audit'];
-  /** Served besides those of every test. */
+  /** Services to serve in addition to the default ones. */
   readonly services?: readonly Service[];
-  /** Default: that of this machine. */
+  /** Defaults to the real environment. */
   readonly env?: Env;
-  /** Sees every call to the key-value service before its handler. */
+  /** Called before the handler of every key-value call. */
   readonly onCall?: (call: Call) => void;
 }
 
-/** A request that was counted, in one line. */
+/** A one-line summary of a request that the metrics recorded. */
 export type Observed = string;
 
 export interface ClientPort {
@@ -84,9 +84,9 @@ export interface ClientPort {
   readonly observed: Observed[];
   readonly incidents: unknown[];
   readonly tokens: ContextTokens;
-  /** From now on the node sees these nodes as failed, and the others as up. At first: n3. */
+  /** Marks these nodes as failed and the rest as up. Initially, n3 is failed. */
   see(failed: readonly string[]): void;
-  /** Who waits for changes of that. */
+  /** The number of listeners for liveness changes. */
   readonly viewListeners: number;
   stop(): Promise<void>;
 }
@@ -277,7 +277,7 @@ export interface Clients {
   readonly exports: Client<ExportServiceDefinition>;
 }
 
-/** Clients of one channel, that is of one connection. */
+/** Creates clients that share one channel, and therefore one connection. */
 export function clientsOf(
   address: string,
   options: ChannelOptions = {},
@@ -303,7 +303,7 @@ export function clientsOf(
   };
 }
 
-/** What a client learns of a failure. */
+/** A failure as the client sees it. */
 export interface ClientFailure {
   readonly code: number;
   readonly details: string;
@@ -311,7 +311,7 @@ export interface ClientFailure {
   readonly pushback: string | undefined;
 }
 
-/** Makes a call that must fail, and tells how. `call` gets the options to pass on. */
+/** Makes a call that must fail, and returns the failure. `call` must forward the options that it receives. */
 export async function failureOf(
   call: (options: { onTrailer: (trailer: Metadata) => void }) => Promise<unknown>,
 ): Promise<ClientFailure> {
@@ -332,5 +332,5 @@ export async function failureOf(
       pushback: trailer?.get('grpc-retry-pushback-ms') as string | undefined,
     };
   }
-  throw new Error(`the call should have failed, and was answered ${JSON.stringify(result)}`);
+  throw new Error(`expected the call to fail, but it returned ${JSON.stringify(result)}`);
 }

@@ -1,4 +1,4 @@
-/** A server of HTTP/2 connections without gRPC, whose streams a test answers itself. */
+/** An HTTP/2 server without gRPC, whose streams the test handles directly. */
 
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'vitest';
@@ -12,7 +12,7 @@ import type { Http2Stream } from '../../../src/http2/stream.ts';
 import { callHeaders, endHeaders, endStream, frameTypes } from './raw-http2.ts';
 import type { RawHttp2Client } from './raw-http2-client.ts';
 
-/** What a served stream was told. */
+/** The events that a stream has received. */
 export interface Served {
   readonly stream: Http2Stream;
   readonly path: string;
@@ -28,9 +28,9 @@ export class ConnectionServer {
   sockets: Socket[] = [];
   connections: Connection[] = [];
   port = 0;
-  /** What all streams together may receive ahead, beyond their first windows. */
+  /** The receive budget that all streams share beyond their initial windows. */
   uploadBytes = 0;
-  /** So much later it seems to the connections. */
+  /** The offset added to the connections' clock. */
   clockAheadMs = 0;
   readonly #env: Env = this.#laterEnv();
   #server: Server | undefined;
@@ -91,14 +91,14 @@ export class ConnectionServer {
     await new Promise((resolve) => this.#server?.close(resolve));
   }
 
-  /** The stream of the n-th request, once it is there. */
+  /** Waits for the nth request and returns its stream. */
   async request(n: number): Promise<Served> {
     await expect.poll(() => this.served.length).toBeGreaterThan(n);
     return this.served[n] as Served;
   }
 }
 
-/** Opens a stream. Without other flags the request has no body. */
+/** Opens a stream. With the default flags, the request has no body. */
 export function open(
   client: RawHttp2Client,
   id: number,

@@ -1,5 +1,3 @@
-/** One call of gRPC in HTTP/2 as a test writes it. */
-
 import { connect as connectHttp2, type Settings as Http2Settings } from 'node:http2';
 import { GetRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
@@ -9,15 +7,15 @@ export interface RawResponse {
   readonly httpStatus: number | undefined;
   readonly grpcStatus: string | undefined;
   readonly message: string;
-  /** As Latin-1. */
+  /** Decoded as Latin-1. */
   readonly body: string;
   readonly reset: number;
-  /** What `grpc-retry-pushback-ms` says. */
+  /** The value of `grpc-retry-pushback-ms`. */
   readonly pushback: string | undefined;
   readonly detail: ErrorDetail | undefined;
 }
 
-/** One request in HTTP/2 as a test writes it, and how it ended. */
+/** Sends a gRPC call as a raw HTTP/2 request and returns the result. */
 export async function rawCall(
   address: string,
   headers: Record<string, string | string[]>,
@@ -67,7 +65,7 @@ export async function rawCall(
   }
 }
 
-/** The key `k`. */
+/** An encoded get request for the key `k`. */
 export const getRequest: Uint8Array = GetRequest.encode(
   GetRequest.fromPartial({ key: { key: Buffer.from('k') } }),
 ).finish();

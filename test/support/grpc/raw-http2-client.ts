@@ -1,4 +1,4 @@
-/** An HTTP/2 client that sends what a test writes, and keeps what it is answered, frame by frame. */
+/** An HTTP/2 client that sends raw frames and records the frames that it receives. */
 
 import { connect, type Socket } from 'node:net';
 import { FrameReader } from '../../../src/http2/frame.ts';
@@ -17,7 +17,7 @@ export class RawHttp2Client {
   readonly frames: ReceivedFrame[] = [];
   closed = false;
 
-  /** Connects, and says the first words with these settings. */
+  /** Connects, and sends the preface and these settings. */
   constructor(port: number, settings: readonly (readonly [id: number, value: number])[] = []) {
     this.socket = connect(port, '127.0.0.1');
     this.socket.on('error', () => {});
@@ -57,12 +57,12 @@ export class RawHttp2Client {
     );
   }
 
-  /** The body of a stream, as far as it came. */
+  /** Returns the body received so far on a stream. */
   body(streamId: number): Buffer {
     return Buffer.concat(this.of(frameTypes.data, streamId).map(({ payload }) => payload));
   }
 
-  /** How a stream was reset, or `undefined`. */
+  /** Returns the stream's RST_STREAM code, if any. */
   resetCode(streamId: number): number | undefined {
     return this.of(frameTypes.reset, streamId)[0]?.payload.readUInt32BE(0);
   }
@@ -72,7 +72,7 @@ export class RawHttp2Client {
     return this.of(frameTypes.goaway).map(({ payload }) => payload.readUInt32BE(4));
   }
 
-  /** All headers and trailers, in the order in which they came. */
+  /** All headers and trailers, in order of arrival. */
   get headers(): Record<string, string>[] {
     const decoder = new HpackDecoder();
     return this.of(frameTypes.headers).map(({ payload, streamId }) => ({

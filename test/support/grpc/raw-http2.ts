@@ -1,4 +1,4 @@
-/** HTTP/2 by hand (RFC 9113, RFC 7541 without compression): for sending what no client library would. */
+/** Builds raw HTTP/2 frames (RFC 9113, and RFC 7541 without compression), including ones that no client library would send. */
 
 export const preface: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
@@ -17,7 +17,7 @@ export const frameTypes = {
 export const endStream = 1;
 export const endHeaders = 4;
 
-/** One frame. `length` may lie. */
+/** Builds a frame. `length` may differ from the payload's length. */
 export function frame(
   type: number,
   flags: number,
@@ -33,7 +33,7 @@ export function frame(
   return Buffer.concat([head, payload]);
 }
 
-/** Header fields as literals that are never indexed. */
+/** Encodes header fields as never-indexed literals. */
 export function headerBlock(fields: readonly (readonly [string, string])[]): Buffer {
   const parts: Buffer[] = [];
   for (const [name, value] of fields) {
@@ -42,7 +42,7 @@ export function headerBlock(fields: readonly (readonly [string, string])[]): Buf
   return Buffer.concat(parts);
 }
 
-/** The headers of a gRPC call. */
+/** Encodes the headers of a gRPC call. */
 export function callHeaders(path: string, more: readonly (readonly [string, string])[] = []): Buffer {
   return headerBlock([
     [':method', 'POST'],
@@ -55,7 +55,7 @@ export function callHeaders(path: string, more: readonly (readonly [string, stri
   ]);
 }
 
-/** A gRPC message in its frame. `length` may lie. */
+/** Builds a length-prefixed gRPC message. `length` may differ from the message's length. */
 export function grpcMessage(message: Uint8Array, flag = 0, length: number = message.length): Buffer {
   const head = Buffer.alloc(5);
   head.writeUInt8(flag, 0);
@@ -68,7 +68,7 @@ function textOf(text: string): Buffer {
   return Buffer.concat([integer(bytes.length, 7), bytes]);
 }
 
-/** RFC 7541, 5.1, with zero bits before the prefix. */
+/** Encodes an integer as in RFC 7541, section 5.1, with zero bits before the prefix. */
 function integer(value: number, prefixBits: number): Buffer {
   const most = 2 ** prefixBits - 1;
   if (value < most) return Buffer.from([value]);

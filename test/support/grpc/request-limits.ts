@@ -1,4 +1,4 @@
-/** What a request may hold on a node that is not configured otherwise. */
+/** A node's default request limits. */
 
 import type { LimitConfig } from '../../../src/config/config.ts';
 

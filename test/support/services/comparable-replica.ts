@@ -1,6 +1,6 @@
 /**
- * Replicas that can be compared with each other, in this process: real records, trees, merges and comparisons on engines in
- * memory, and links that carry every call to the other side and count its bytes as they would be on the wire.
+ * In-process replicas for anti-entropy tests, with real records, trees, merges and exchanges on in-memory engines. Their links
+ * deliver every call and count its size on the wire.
  */
 
 import { crc32 } from 'node:zlib';
@@ -64,36 +64,35 @@ export interface ComparableOptions {
   readonly partitions: number;
   readonly buckets: readonly Bucket[];
   readonly env?: Env;
-  /** Keys for which a deletion counts as aged. */
+  /** Selects the keys whose tombstones count as past the grace period. */
   readonly isAged?: (recordKey: Uint8Array) => boolean;
 }
 
-/** What a comparison asks. */
+/** The calls that anti-entropy makes. */
 type ComparedCalls = Omit<PeerCallHandlers, 'forwarded' | 'keepHint'>;
 
 let replicas = 0;
 
-/** One node's replica, with all that a comparison needs of it. */
 export class ComparableReplica {
   readonly id: NodeId;
   readonly records: PlacedRecords;
   readonly store: RecordStore;
   readonly trees: ReplicaTrees;
   readonly env: Env;
-  /** Keys that were left to a repair by all replicas. */
+  /** Keys that were deferred to a repair across all replicas. */
   readonly leftToAll: string[] = [];
-  /** What calls to others have weighed, on the wire. */
+  /** The number and wire size of outgoing calls. */
   readonly traffic = { calls: 0, bytes: 0 };
-  /** What it tells of its process; another generation is another process. */
+  /** The replica's handshake. A different generation means a different process. */
   hello: Hello;
-  /** What happens to a call before it is carried out: an outcome instead of it, or nothing. */
+  /** Runs before each call. A returned outcome replaces the call. */
   intercept: (body: CallBody) => CallOutcome | undefined = () => undefined;
-  /** The number of its cluster map. It answers nobody who has another one. */
+  /** The cluster map version. The replica rejects calls with any other version. */
   mapNumber = 1;
-  /** What it tells peers of collected deletions, and what it was told. */
+  /** The tombstone collection history that the replica sends to peers, and the histories that it received. */
   history: History = { collected: [], fences: [], promises: [] };
   readonly toldHistories: History[] = [];
-  /** How often all was made durable for a peer. */
+  /** The number of times that a peer made this replica flush. */
   settled = 0;
   readonly #replica: Replica;
   readonly #handlers: ComparedCalls;
@@ -231,7 +230,7 @@ export class ComparableReplica {
     return replica;
   }
 
-  /** Makes a new version of a key here, and nowhere else. `undefined` deletes. Resolves with the record. */
+  /** Writes a version on this replica only, and resolves with the record. An `undefined` value deletes the key. */
   async write(key: string, value: string | undefined, bucket = 'default'): Promise<Uint8Array> {
     const { outcome, stored } = this.#replica.coordinate(
       this.records.place(keyOf(key, bucket)),
@@ -248,12 +247,12 @@ export class ComparableReplica {
     return outcome.bytes;
   }
 
-  /** Takes in what another replica wrote. */
+  /** Merges a record from another replica. */
   async receive(key: string, record: Uint8Array, bucket = 'default'): Promise<void> {
     await this.records.merge(keyOf(key, bucket), record, { sync: false, restoreCorrupt: false });
   }
 
-  /** What is stored: record keys and records, `damaged` where one is. */
+  /** Returns the stored records by key, with `damaged` in place of a corrupt record. */
   async contents(): Promise<Map<string, string>> {
     const all = new Map<string, string>();
     for (let partition = 0; partition < this.#partitions; partition++) {
@@ -265,7 +264,7 @@ export class ComparableReplica {
     return all;
   }
 
-  /** What a comparison on this node needs, with links to these others. */
+  /** Returns the dependencies for an exchange between this node and `others`. */
   comparing(...others: readonly ComparableReplica[]): ExchangeRunDependencies {
     const mapNumber = (): number => this.mapNumber;
     return {

@@ -1,4 +1,4 @@
-/** Two replicas that share all keys, and one comparison of them. */
+/** Two replicas that share all keys, and one anti-entropy exchange between them. */
 
 import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';

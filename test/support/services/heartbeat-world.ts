@@ -1,4 +1,4 @@
-/** Two nodes that ask each other for signs of life, on a network in memory and in time that a test moves. */
+/** Two nodes that exchange heartbeats over an in-memory network with a manual clock. */
 
 import { MemoryNetwork } from '../../../src/env/memory-network.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';

@@ -1,4 +1,4 @@
-/** Replicas that hints are handed over to, and the replay that does it, in steps that a test takes. */
+/** Hint replay to fake replicas, driven step by step by the test. */
 
 import { crc32 } from 'node:zlib';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
@@ -14,13 +14,13 @@ import { FakeEnv } from '../fakes/fake-env.ts';
 import { type HintLayoutState, HintReports, hintLayout } from './hint-layout.ts';
 import { a, b, bucket, valuesOf } from './hinting-node.ts';
 
-/** A replica that takes what it is given, once it is up. */
+/** A replica that accepts hints while it is up. */
 export class Target {
   readonly records: Map<string, VersionedRecord> = new Map();
   up = true;
   response: HintDelivery = 'confirmed';
   deliveries = 0;
-  /** The mark that came with each. */
+  /** The watermark sent with each hint. */
   readonly marks: number[] = [];
   before: (recordKey: Uint8Array) => Promise<void> = () => Promise.resolve();
 
@@ -47,14 +47,14 @@ export interface Replaying {
   readonly replayed: string[];
   readonly refused: string[];
   readonly dropped: string[];
-  /** What was told of those that a client was told count. */
+  /** Reports of dropped hints that had counted toward a write's consistency level. */
   readonly countedDropped: string[];
-  /** Bytes that background work was granted, hint by hint. */
+  /** The bytes of background budget granted for each hint. */
   readonly granted: number[];
-  /** The number of the cluster map that came with each. */
+  /** The map version sent with each hint. */
   readonly mapNumbers: number[];
   readonly errors: unknown[];
-  /** Lets the interval pass once, and waits until nothing is on its way. */
+  /** Advances time by one replay interval and waits until nothing is in flight. */
   look(ms?: number): Promise<void>;
 }
 

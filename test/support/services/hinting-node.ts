@@ -1,4 +1,4 @@
-/** The hints of one node over an engine in memory, with the writes that it makes while all replicas of a key are down. */
+/** One node's hints on an in-memory engine, and the writes that the node accepts while all replicas of a key are down. */
 
 import { crc32 } from 'node:zlib';
 import { HybridClock } from '../../../src/core/causality/clocks.ts';
@@ -42,7 +42,7 @@ export interface Store {
   write(name: string, value: string, context?: CausalContext): Promise<HintedWrite>;
 }
 
-/** Opens a node's hints; a second time over the same engine it is the node after a restart. */
+/** Opens a node's hint store. Reopening it on the same engine simulates a restart. */
 export async function openStore(
   engine: ControlledEngine = new ControlledEngine(),
   bytesMax = 1_000_000,
@@ -105,7 +105,7 @@ function intentOf(value: string, context: CausalContext | undefined): WriteInten
 }
 
 export function written(outcome: HintedWrite): Extract<HintedWrite, { kind: 'written' }> {
-  if (outcome.kind !== 'written') throw new Error(`expected a version, and got ${outcome.kind}`);
+  if (outcome.kind !== 'written') throw new Error(`expected a version, got ${outcome.kind}`);
   return outcome;
 }
 

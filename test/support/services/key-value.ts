@@ -1,4 +1,4 @@
-/** What the tests of operations on a key write and read. */
+/** Fixtures for tests of key-value operations. */
 
 import { BlindWrite } from '../../../src/gen/kindred/v1/types.ts';
 
@@ -11,7 +11,7 @@ export const addSibling: { readonly $case: 'blind'; readonly value: BlindWrite }
   value: BlindWrite.BLIND_WRITE_ADD_SIBLING,
 };
 
-/** The data of each version as text, `deleted` for a deletion. */
+/** Returns each version's data as text, or `deleted` for a deletion. */
 export function dataOf(versions: readonly { readonly body?: unknown }[]): string[] {
   return versions.map(({ body }) => {
     const { $case, value } = body as { $case: string; value: { data?: Uint8Array } };

@@ -1,4 +1,4 @@
-/** A node that leads linearizable keys, and two other owners who answer as a test says. */
+/** A leader of linearizable keys, and two other acceptors with scripted responses. */
 
 import { crc32 } from 'node:zlib';
 import { expect } from 'vitest';
@@ -18,24 +18,24 @@ import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { testBucket } from '../grpc/client-port.ts';
 
-/** `undefined`: the owner says nothing. */
+/** Returns `undefined` if the acceptor doesn't respond. */
 type Response = (query: AskedOwner['query']) => AskedResponse | undefined;
 
 export interface LeadingNodeOptions {
-  /** What the other two owners say. */
+  /** The responses of the other two acceptors. */
   readonly others: Response;
-  /** When the others say it. Default: at once. */
+  /** Schedules the other acceptors' responses. By default, they arrive immediately. */
   readonly deliver?: (response: () => void) => void;
-  /** What the node's own store says. By default it does what it is asked. */
+  /** The responses of the node's own store, which accepts every request by default. */
   readonly own?: Response;
   readonly isUp?: (node: NodeId) => boolean;
   readonly isDiskBehind?: () => boolean;
-  /** False: the cluster map names no voters yet. */
+  /** False if the cluster map has no voters yet. */
   readonly hasVoters?: boolean;
   /** See `ClusterMap`. */
   readonly roundsFrom?: () => number;
   readonly layout?: OwnersQueryParts['layout'];
-  /** Default: no other node is asked to lead. */
+  /** By default, the test fails if the node calls another leader. */
   readonly linkOf?: (node: NodeId) => Pick<PeerLink, 'call'>;
 }
 
@@ -44,7 +44,7 @@ export interface LeadingNode {
   readonly coordinator: KeyCoordinator;
   readonly leaders: Leaders;
   readonly parts: OwnersQueryParts;
-  /** Why the node has ceased to lead, each time. */
+  /** The reason for each time that the node stepped down. */
   readonly ends: readonly string[];
 }
 
@@ -55,7 +55,8 @@ export const done: AskedResponse = { kind: 'done', stamp: 0, floor: 0, record: u
 export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   const { others, own = () => done, isUp = () => true, isDiskBehind = () => false } = options;
   const { deliver = (response) => response() } = options;
-  const { linkOf = () => ({ call: () => expect.unreachable('no other node is asked to lead') }) } = options;
+  const { linkOf = () => ({ call: () => expect.unreachable('unexpected call to another leader') }) } =
+    options;
   const env = new FakeEnv();
   const ends: string[] = [];
   let promise: PartitionPromise = noPromise;
@@ -79,7 +80,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   const named = options.hasVoters === false ? {} : { voters };
   let map = { ...named, roundsFrom: 0 };
   const voted = {
-    /** A cluster map never changes: another one takes its place. */
+    /** Cluster maps are immutable, so a change returns a new object. */
     get map() {
       const roundsFrom = options.roundsFrom?.() ?? 0;
       if (map.roundsFrom !== roundsFrom) map = { ...map, roundsFrom };
@@ -123,7 +124,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   return { env, coordinator, leaders, parts, ends };
 }
 
-/** Others that hold what the leader has sent them. */
+/** Returns acceptors that store whatever the leader sends them. */
 export function holdingOwners(): Response {
   let record: Uint8Array | undefined;
   return (query) => {

@@ -1,4 +1,4 @@
-/** A failure detector over peers that answer as a test says, and a board of verdicts that the test writes on. */
+/** A failure detector with scripted peers and a suspicion board that the test controls. */
 
 import type { HeardVerdict, Verdict } from '../../../src/core/membership/verdict.ts';
 import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
@@ -11,7 +11,6 @@ import { FakeEnv } from '../fakes/fake-env.ts';
 
 export const sample = { roundTripMs: 2, clockOffsetMicros: 100, regular: true };
 
-/** A board that a test writes on. */
 class TestBoard implements VerdictBoard {
   published: readonly Verdict[] = [];
   announced = 0;
@@ -44,9 +43,9 @@ export interface LivenessWorld {
   readonly liveness: AccrualLiveness;
   readonly board: TestBoard;
   readonly changes: LivenessChange[];
-  /** `n2 through n3,n4`, in order. */
+  /** The indirect probes in order, formatted like `n2 through n3,n4`. */
   readonly probes: string[];
-  /** Lets time pass while these nodes answer every 500 ms. */
+  /** Advances time while these nodes respond every 500 ms. */
   pass(durationMs: number, responding: readonly string[]): void;
 }
 

@@ -1,4 +1,4 @@
-/** A `Coordination` over a Map: one replica, core's own rules, and a place to make it slow or fail. */
+/** A single-replica `Coordination` backed by a Map, with the real core rules and a hook for delays and failures. */
 
 import type {
   Coordination,
@@ -25,7 +25,7 @@ import { nodeId, replicaId } from '../../../src/core/identity.ts';
 
 const self = nodeId('n1');
 
-/** What a test may do before an operation is carried out: wait, or throw. */
+/** A hook that runs before each operation and may wait or throw. */
 export type Before = (
   operation: ReadOperation | WriteOperation,
   kind: 'read' | 'write',
@@ -34,7 +34,7 @@ export type Before = (
 export class MemoryCoordination implements Coordination {
   readonly records: Map<string, VersionedRecord> = new Map<string, VersionedRecord>();
   before: Before = () => {};
-  /** Takes the place of `write` when set. */
+  /** Replaces `write` if set. */
   forward: ((operation: WriteOperation) => Promise<Uint8Array>) | undefined;
   views: readonly ReplicaView[] = [];
   reads = 0;

@@ -1,4 +1,4 @@
-/** Scans of a `MemoryCoordination`: all keys lie in the second of four partitions, and are read one by one. */
+/** Scans over a `MemoryCoordination`. All keys are in the second of four partitions and are read one at a time. */
 
 import { crc32 } from 'node:zlib';
 import type { ScanDependencies } from '../../../src/api/scan/scan-stream.ts';

@@ -1,4 +1,4 @@
-/** What of a node has to do with its trees, over any engine: records, their trees, and the trees as a full look at the disk makes them. */
+/** A node's records and Merkle trees on any engine, with a full disk scan to check the trees against. */
 
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
@@ -30,9 +30,8 @@ import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
 
 const hash64 = await loadHash64();
 
-/** Q. */
 export const partitions = 4;
-/** Two replications, so that some partitions have one tree to keep and some have two. */
+/** Two replication factors, so that some partitions have one tree and others have two. */
 export const buckets: ReadonlyMap<string, OwnerClass> = new Map([
   ['two', stableOwnerClass(2)],
   ['three', stableOwnerClass(3)],
@@ -49,14 +48,14 @@ const layout: Layout = {
 const placements = new Map([2, 3].map((n) => [n, new Placement(layout, n, hash64)]));
 const placementFor = (replication: number): Placement => placements.get(replication) as Placement;
 
-/** What a node may be told of a cluster map. */
+/** The part of a cluster map that the trees need. */
 export interface TreeLayout {
   readonly buckets: Map<string, OwnerClass>;
   heldPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
   ownedPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
 }
 
-/** All nodes own what the placement of three members gives them. */
+/** Returns a three-member layout with no change in progress. */
 export function settledLayout(): TreeLayout {
   return {
     buckets: new Map(buckets),
@@ -67,7 +66,7 @@ export function settledLayout(): TreeLayout {
 
 export interface TreeNodeOptions {
   readonly isAged?: (recordKey: Uint8Array) => boolean;
-  /** Followed when it is changed and the trees are told so. */
+  /** Tests may change the layout, and must then notify the trees. */
   readonly layout?: TreeLayout;
 }
 
@@ -78,9 +77,9 @@ export class TreeNode {
   readonly pending: PendingRecords;
   readonly store: TreeStore;
   readonly commit: GroupCommit;
-  /** What failed in the background. */
+  /** Errors from background work. */
   readonly errors: unknown[] = [];
-  /** Partitions whose trees were put right. */
+  /** Partitions whose trees were corrected. */
   readonly repaired: PartitionId[] = [];
   readonly #timers = new Set<{ readonly intervalMs: number; readonly task: () => void }>();
   readonly #layout: TreeLayout;
@@ -143,7 +142,7 @@ export class TreeNode {
     return node;
   }
 
-  /** One look for quiet partitions, or one partition read again in turn. */
+  /** Fires the timer that persists idle partitions, or the one that rebuilds the next partition. */
   fire(which: 'store' | 'rebuild'): void {
     for (const { intervalMs, task } of this.#timers) {
       if ((intervalMs === 10_000) === (which === 'store')) task();
@@ -170,7 +169,7 @@ export class TreeNode {
     return this.pending.write(place, current, encodeRecord(record, crc32), options);
   }
 
-  /** Drops what a partition holds of the buckets with this replication, as a node does that has handed them over. */
+  /** Drops a partition's records for this replication factor, as a node does after transferring them. */
   async empty(partition: PartitionId, replication: number): Promise<void> {
     const names = [...this.#layout.buckets].filter(([, ownerClass]) => ownerClass === replication);
     await this.trees.emptied(partition, [replication], async () => {
@@ -182,7 +181,7 @@ export class TreeNode {
     await this.#cache.forget(isGone, () => new Promise((resolve) => setImmediate(resolve)));
   }
 
-  /** The leaves of all partitions that this node shares with anybody, as text, for each replication. */
+  /** Returns the leaves of all shared partitions as text, for each replication factor. */
   leaves(): ReadonlyMap<string, string> {
     const all = new Map<string, string>();
     for (const replication of this.trees.replications) {
@@ -200,7 +199,7 @@ export class TreeNode {
     return all;
   }
 
-  /** The leaves of the same partitions, from a full look at the disk. */
+  /** Computes the same leaves as `leaves` from a full disk scan. */
   async leavesOnDisk(): Promise<ReadonlyMap<string, string>> {
     const all = new Map<string, string>();
     for (const replication of this.trees.replications) {
@@ -226,7 +225,7 @@ export class TreeNode {
     return leaves;
   }
 
-  /** Resolves when all trees are complete, and no partition is being read. */
+  /** Resolves once all trees are complete and no partition is being scanned. */
   async rest(): Promise<void> {
     do {
       await new Promise((resolve) => setImmediate(resolve));
@@ -234,12 +233,12 @@ export class TreeNode {
   }
 }
 
-/** The place of the key with this number; even numbers are in the bucket of two replicas. */
-/** With the bucket, whose trees a test may want to see. */
+/** A record's place, including the bucket's replication factor. */
 export interface BucketPlace extends RecordPlace {
   readonly bucket: { readonly replication: number };
 }
 
+/** Returns the place of the numbered key. Even numbers are in the bucket with two replicas. */
 export function placeOf(key: number): BucketPlace {
   const name = key % 2 === 0 ? 'two' : 'three';
   const recordKey = recordKeyOf(name, new TextEncoder().encode(`key ${key}`));
@@ -247,7 +246,7 @@ export function placeOf(key: number): BucketPlace {
   return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket };
 }
 
-/** Whether this node is a home of a key. */
+/** Returns true if this node is a replica of the key. */
 export function isReplicaOf(place: BucketPlace): boolean {
   return placementFor(place.bucket.replication).isReplica(place.partition, self);
 }

@@ -1,4 +1,4 @@
-/** Writes at random beside its trees, stores these much too often, and kills itself in the midst of it. Arguments: directory, seed. */
+/** Writes random records, persists its Merkle trees very frequently, and kills itself midway. Arguments: directory, seed. */
 
 import { openLsmEngine } from '../../../src/storage/engines/lsm/lsm.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
@@ -9,7 +9,7 @@ const random = new SeededRandom(Number(seed));
 const node = await TreeNode.open(await openLsmEngine({ path: path as string }));
 const rounds = random.between(20, 200);
 for (let round = 0; round < rounds; round++) {
-  // One partition for a while, so that the others are quiet.
+  // Write to one partition at a time, so that the others are idle.
   const busy = Math.floor(round / 15) % partitions;
   const around = random.below(400);
   const places = Array.from({ length: 16 }, (_, i) => placeOf(around + i)).filter(

@@ -1,4 +1,4 @@
-/** A client port behind a gate, with certificates of a test. */
+/** A client port behind a TLS gate, with test certificates. */
 
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { createLogger } from '../../../src/observe/log.ts';
@@ -12,13 +12,16 @@ export interface SecureClientPort extends ClientPort {
   readonly gate: Gate;
   readonly credentials: TestCredentials;
   readonly certificates: Certificates;
-  /** Why connections were not let in. */
+  /** The reasons for rejected connections. */
   readonly refused: readonly string[];
-  /** The log of the port, a JSON object a line. */
+  /** The port's log, with one JSON object per line. */
   readonly log: readonly string[];
 }
 
-/** The port asks for TLS, and for no certificates of clients, unless `rules` say otherwise. It shows `own`, or a good certificate. */
+/**
+ * Starts a port that requires TLS but no client certificate, unless `rules` overrides that. It presents `own` or a valid
+ * certificate.
+ */
 export async function startSecureClientPort(
   authority: TestAuthority,
   rules: Partial<GateOptions> = {},

@@ -1,4 +1,4 @@
-/** TLS between nodes of a test. */
+/** TLS sockets between test nodes. */
 
 import { impostorProblem } from '../../../src/core/tls/node-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
@@ -11,16 +11,16 @@ import type { KeyPair } from '../../../src/tls/issue-certificate.ts';
 import { TestAuthority, TestCredentials } from './test-authority.ts';
 
 export interface SecureTestSocketsOptions {
-  /** Default: a new one. */
+  /** Defaults to a new CA. */
   readonly authority?: TestAuthority;
-  /** What this side shows. Default: a good certificate of n1. */
+  /** The certificate that this side presents. Defaults to a valid one for n1. */
   readonly own?: KeyPair;
-  /** The node that must answer. Default: any. */
+  /** The expected peer. Defaults to any node. */
   readonly dials?: string;
   readonly cluster?: string;
-  /** As `tls.node_name`. */
+  /** See `tls.node_name`. */
   readonly template?: string;
-  /** As `tls.peers`. */
+  /** See `tls.peers`. */
   readonly peers?: 'optional' | 'preferred' | 'required';
 }
 

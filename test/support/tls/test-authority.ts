@@ -1,4 +1,4 @@
-/** An authority of a test, whose certificates may be wrong in any way. */
+/** A test CA that can issue both valid and invalid certificates. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ const dayMs = 24 * 60 * 60 * 1000;
 
 export interface IssueTestOptions {
   readonly hosts?: readonly string[];
-  /** Days from now. */
+  /** In days from now. */
   readonly from?: number;
   readonly until?: number;
 }
@@ -29,7 +29,7 @@ export class TestAuthority {
     return new TestAuthority(await createAuthority(cluster, validity(-1000, 1000)), cluster);
   }
 
-  /** The certificate that others have to trust. */
+  /** The CA certificate. */
   get certificate(): string {
     return this.#pair.certificate;
   }
@@ -49,7 +49,7 @@ function validity(from: number, until: number): { notBefore: Date; notAfter: Dat
   return { notBefore: new Date(now + from * dayMs), notAfter: new Date(now + until * dayMs) };
 }
 
-/** The files of a node in a folder of their own. */
+/** A node's TLS files in their own directory. */
 export class TestCredentials {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'kindred-tls-'));
   readonly files: CredentialFiles = {

@@ -17,11 +17,11 @@ export interface ChainCertificate extends KeyPair {
 }
 
 interface ChainOptions {
-  /** Default: the certificate is self-signed. */
+  /** If omitted, the certificate is self-signed. */
   readonly issuer?: ChainCertificate;
   /** Days from now until it expires. Default 365. */
   readonly until?: number;
-  /** Makes a certificate for the node `name` at 127.0.0.1. Default: a CA certificate. */
+  /** If set, the certificate is for the node `name` at 127.0.0.1. Otherwise it is a CA certificate. */
   readonly usages?: readonly ('serverAuth' | 'clientAuth')[];
 }
 
