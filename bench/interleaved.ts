@@ -1,4 +1,4 @@
-/** Measures some loads in turn, some rounds of all of them, so that what disturbs the machine disturbs all alike. */
+/** Measures several loads in interleaved rounds, so that noise on the machine affects them equally. */
 
 import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load } from './commands/load.ts';
 import { figureCells, whole } from './report/format.ts';
@@ -7,13 +7,12 @@ import { columnTable } from './report/table.ts';
 import { type ResultKind, type Session, type SystemName, say, systemNames, tell } from './session.ts';
 import type { Cluster } from './targets/cluster.ts';
 
-/** One line of a table. */
 export interface LoadRow {
   readonly system: SystemName;
-  /** Unique in its system. */
+  /** Unique within its system. */
   readonly name: string;
   readonly spec: LoadSpec;
-  /** Whether each of its loads inserts keys that none before it has. Default: no. */
+  /** If true, every run inserts keys that no earlier run has used. Defaults to false. */
   readonly hasNewKeys?: boolean;
 }
 
@@ -27,7 +26,7 @@ export interface InterleavedOptions extends LoadTimes {
   readonly rounds: number;
 }
 
-/** Runs the rows of systems that are installed; what they read is there first. */
+/** Loads the initial data, then runs the rows of every installed system. */
 export async function interleaved(
   session: Session,
   rows: readonly LoadRow[],
@@ -40,7 +39,7 @@ export async function interleaved(
     await fillOnce(cluster, row.spec);
     runs.push({ row, cluster, rounds: [] });
   }
-  // Code of Kindred, of its floor and of Cassandra is not compiled yet; that of the others is.
+  // Kindred, the baseline and Cassandra need a JIT warm-up. The other systems are compiled ahead of time.
   for (const { row, cluster } of runs) await prime(row, cluster, options);
   for (let round = 1; round <= options.rounds; round++) {
     for (const { row, cluster, rounds } of runs) {
@@ -52,7 +51,7 @@ export async function interleaved(
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
 }
 
-/** No load inserts this many keys. */
+/** More keys than any load inserts. */
 const newKeysPerLoad = 500_000;
 let loadsWithNewKeys = 0;
 
@@ -60,13 +59,13 @@ function nextSpec({ spec, hasNewKeys = false }: LoadRow): LoadSpec {
   return hasNewKeys ? { ...spec, newKeysFrom: spec.keys + newKeysPerLoad * loadsWithNewKeys++ } : spec;
 }
 
-/** How often it is loaded, and for how long. */
+/** The number and length of the warm-up runs. */
 interface Priming {
   readonly windowMs: number;
   readonly timesMax: number;
 }
 
-/** A JVM compiles later, and twice, what runs often; and there are four that share the cores. */
+/** Cassandra needs longer, because a JVM compiles hot code late and in two tiers, and four JVMs share the cores. */
 const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
   kindred: { windowMs: 500, timesMax: 1 },
   'kindred-lsm': { windowMs: 500, timesMax: 1 },
@@ -76,11 +75,11 @@ const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
   'bare-store': { windowMs: 500, timesMax: 1 },
   cassandra: { windowMs: 5_000, timesMax: 12 },
 };
-/** As long as a load is faster than the one before by this much, code is still being compiled. */
+/** A speedup of this factor over the previous run means that code is still being compiled. */
 const fasterByAtLeast = 1.1;
 const primed = new WeakMap<Cluster, Set<string>>();
 
-/** Once for each kind of operation. */
+/** Warms up the cluster once for each kind of operation. */
 async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): Promise<void> {
   const { system, spec } = row;
   const priming = primings[system];
@@ -100,13 +99,13 @@ async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): P
   }
 }
 
-/** What was written into a cluster already, by size of values: the most keys. */
+/** The number of keys already written to each cluster, by value size. */
 const filled = new WeakMap<Cluster, Map<number, number>>();
 
-/** Writes the keys of `spec`, unless they are there. */
+/** Writes the keys of `spec` unless they already exist. */
 export async function fillOnce(cluster: Cluster, spec: LoadSpec): Promise<void> {
   const { target, keys, valueBytes, writes = 'puts', bucket } = spec;
-  // A counter begins with its first increment.
+  // A counter is created by its first increment.
   if (target === 'no-op' || target === 'bare' || writes !== 'puts') return;
   const before = filled.get(cluster) ?? new Map<number, number>();
   filled.set(cluster, before);
@@ -117,7 +116,7 @@ export async function fillOnce(cluster: Cluster, spec: LoadSpec): Promise<void> 
   before.set(valueBytes, keys);
 }
 
-/** Prints the figures below `heading`, keeps them as results of `kind`, and names what failed. The exit code: 1 when an operation did. */
+/** Prints the results and any failures under `heading`, and saves them as `kind`. Returns exit code 1 if an operation failed. */
 export async function conclude(
   session: Session,
   kind: ResultKind,
@@ -133,7 +132,6 @@ export async function conclude(
   return failed.length === 0 ? 0 : 1;
 }
 
-/** The figures as a table for a terminal. */
 function loadTable(results: readonly LoadRowResult[]): string {
   return columnTable(
     ['', '', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'CPU us/op', 'client us/op'],

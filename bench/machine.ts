@@ -1,4 +1,4 @@
-/** What the figures depend on and the code does not: the machine, its disk, and what else runs on it. */
+/** Describes the environment that affects the results: the machine, its disk and its other load. */
 
 import { closeSync, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { rm, statfs } from 'node:fs/promises';
@@ -12,11 +12,11 @@ export interface Machine {
   readonly memoryGiB: number;
   readonly kernel: string;
   readonly node: string;
-  /** Cores that others kept busy in the second before the bench began. */
+  /** The number of cores that other processes used in the second before the benchmark started. */
   readonly coresBusyBefore: number;
-  /** What one write of 4 KiB and its fdatasync takes, the median of some. */
+  /** The median time for a 4 KiB write and fdatasync. */
   readonly syncMicros: number;
-  /** Why fsync means little in the directory of the data, if it does. */
+  /** Set if fsync is meaningless in the data directory. */
   readonly diskWarning: string | undefined;
 }
 
@@ -25,7 +25,7 @@ const blockBytes = 4096;
 // statfs(2): TMPFS_MAGIC.
 const tmpfsType = 0x01021994;
 
-/** Looks at the machine, and at the disk that `directory` is on. */
+/** Inspects the machine and the disk that holds `directory`. */
 export async function lookAtMachine(directory: string): Promise<Machine> {
   const [first] = cpus();
   return {
@@ -38,21 +38,21 @@ export async function lookAtMachine(directory: string): Promise<Machine> {
     syncMicros: await syncMicros(join(directory, 'sync-probe')),
     diskWarning:
       (await statfs(directory)).type === tmpfsType
-        ? `${directory} is in memory (tmpfs): fsync costs nothing there; choose a directory on a disk with --directory`
+        ? `${directory} is on tmpfs, where fsync is free; use --directory to choose a directory on a disk`
         : undefined,
   };
 }
 
 const coresBusyMs = 1_000;
 
-/** Not the load average: that remembers for minutes whatever ended just before, such as another bench. */
+/** Samples CPU usage directly, because the load average reflects finished work, such as another benchmark, for minutes. */
 export async function coresBusy(overMs: number = coresBusyMs): Promise<number> {
   const before = cpuMs();
   await after(overMs);
   return (cpuMs() - before) / overMs;
 }
 
-/** CPU time that all processes have taken since the machine was started. */
+/** Returns the CPU time of all processes since boot. */
 function cpuMs(): number {
   return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
 }

@@ -1,4 +1,4 @@
-/** `npm run bench`: measures Kindred, on this machine, now. What is measured, and what it does not say, is in README.md. */
+/** The entry point of `npm run bench`. README.md describes the benchmarks and their limitations. */
 
 import { tmpdir } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
@@ -28,7 +28,6 @@ import { prepareCassandra } from './targets/cassandra-jars.ts';
 
 const wrongUsage = 2;
 
-/** Options of all commands that measure. */
 interface CommonFlags extends SessionOptions {
   readonly quick?: boolean;
   readonly rounds?: number;
@@ -36,27 +35,27 @@ interface CommonFlags extends SessionOptions {
 }
 
 const program = new Command('npm run bench --')
-  .description('measures Kindred beside etcd, Redis, Cassandra and the floor, on this machine, now')
-  .showHelpAfterError('(--help shows what there is)')
+  .description('benchmark Kindred against etcd, Redis, Cassandra and a no-op baseline on this machine')
+  .showHelpAfterError('(run with --help for usage)')
   .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : wrongUsage));
 
-measuring('compare', 'Kindred beside etcd and a no-op, row by row (the default); about three minutes', {
+measuring('compare', 'compare Kindred with etcd and a no-op baseline (the default; about 3 minutes)', {
   isDefault: true,
 })
   .option(
     '--connections <count>',
-    'of the unary rows, over all nodes; each has a key of its own',
+    'total connections for the unary rows, each with its own key',
     count(300),
     12,
   )
   .option('--streams <count>', 'calls in flight on each connection', count(100), 4)
-  .option('--only <text>', 'rows whose name contains it')
-  .option('--profile', 'one Kindred row under the CPU profiler: "put QUORUM 100 B, one node", or --only')
+  .option('--only <text>', 'run only the rows whose name contains this text')
+  .option('--profile', 'profile one Kindred row: "put QUORUM 100 B, one node", or the row selected by --only')
   .option(
     '--check',
-    'compare the ratios to the floor with bench/ratios.json; 1 when one fell by more than 25 %',
+    'compare the baseline ratios with bench/ratios.json, and exit with 1 if any dropped by more than 25%',
   )
-  .option('--write-ratios', 'measure the ratios to the floor, and write bench/ratios.json')
+  .option('--write-ratios', 'measure the baseline ratios and write bench/ratios.json')
   .action(async (flags: CommonFlags & CompareFlags) => {
     const times = timesOf(flags, { seconds: 1.2, warmUpMs: 500, rounds: 3 });
     const { connections: workers, streams, only } = flags;
@@ -68,7 +67,7 @@ measuring('compare', 'Kindred beside etcd and a no-op, row by row (the default);
     };
     const { check = false, writeRatios: write = false } = flags;
     if (check || write) {
-      // One round says little about a ratio.
+      // A ratio from a single round is unreliable.
       const enough = { ...times, rounds: flags.rounds ?? 5, windowMs: Math.max(600, times.windowMs) };
       await withSession(flags, (session) => runRatios(session, { ...enough, check, write }));
     } else if (flags.profile === true) {
@@ -87,9 +86,9 @@ interface CompareFlags {
 
 measuring(
   'peers',
-  'many operations in flight: Pipeline beside etcd (unary, Txn of 64) and Redis; three minutes',
+  'compare Pipeline with etcd (unary and 64-key Txn) and Redis at high concurrency (3 minutes)',
 )
-  .option('--value-bytes <count>', 'size of values', count(1_000_000), 100)
+  .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
   .action((flags: PeersFlags) => withSession(flags, (session) => runPeers(session, peersOptions(flags))));
 
 interface PeersFlags extends CommonFlags {
@@ -103,9 +102,9 @@ function peersOptions(flags: PeersFlags): PeersOptions {
 
 measuring(
   'cassandra',
-  'the same beside three nodes of Cassandra; needs JDK 17, and the first time Maven and the network; four minutes',
+  'like peers, but against three Cassandra nodes; needs JDK 17, plus Maven and network access on the first run (4 minutes)',
 )
-  .option('--value-bytes <count>', 'size of values', count(1_000_000), 100)
+  .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
   .action(async (flags: PeersFlags) => {
     try {
       await prepareCassandra();
@@ -117,7 +116,7 @@ measuring(
     await withSession(flags, (session) => runCassandra(session, peersOptions(flags)));
   });
 
-measuring('counters', 'an increment beside a put, and one counter that all want; two minutes').action(
+measuring('counters', 'compare increments with puts, and measure one hot counter (2 minutes)').action(
   (flags: CommonFlags) =>
     withSession(flags, (session) =>
       runCounters(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
@@ -126,7 +125,7 @@ measuring('counters', 'an increment beside a put, and one counter that all want;
 
 measuring(
   'linearizable',
-  'conditional writes, puts, gets and a counter of linearizable buckets, beside etcd; three minutes',
+  'compare conditional writes, puts, gets and a counter in linearizable buckets with etcd (3 minutes)',
 ).action((flags: CommonFlags) =>
   withSession(flags, (session) =>
     runLinearizable(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
@@ -135,24 +134,24 @@ measuring(
 
 measuring(
   'watch',
-  'a put while clients follow changes, how soon they hear of it, and clients that stop reading; four minutes',
+  'measure the cost of watches on puts, the notification delay, and clients that stop reading (4 minutes)',
 ).action((flags: CommonFlags) =>
   withSession(flags, (session) =>
     runWatch(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
   ),
 );
 
-measuring('hot-key', 'one key that a thousand clients read, and what others feel of it; two minutes').action(
+measuring('hot-key', 'measure 1,000 clients reading one key, and the effect on other keys (2 minutes)').action(
   (flags: CommonFlags) =>
     withSession(flags, (session) =>
       runHotKey(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
     ),
 );
 
-measuring('latency', 'latency at fixed rates, open loop, and while the nodes are busy; three minutes')
-  .option('--explain', 'what the slowest gets and puts waited for while nodes repair and compact; one minute')
-  .option('--calm', 'with --explain: while the nodes have no other work')
-  .option('--keys <count>', 'with --explain: so many that are there', count(50_000_000), 10_000)
+measuring('latency', 'measure open-loop latency at fixed rates, with and without background work (3 minutes)')
+  .option('--explain', 'show what the slowest gets and puts waited for during repair and compaction (1 minute)')
+  .option('--calm', 'with --explain, run without background work')
+  .option('--keys <count>', 'with --explain, the number of keys to load first', count(50_000_000), 10_000)
   .action((flags: CommonFlags & { explain?: boolean; calm?: boolean; keys: number }) =>
     withSession(flags, (session) => {
       const { warmUpMs, windowMs } = timesOf(flags, { seconds: 3, warmUpMs: 700, rounds: 1 });
@@ -166,15 +165,15 @@ measuring('latency', 'latency at fixed rates, open loop, and while the nodes are
 
 measuring(
   'steady',
-  'p99 beside etcd at the same rate, and while the nodes repair and compact; four minutes',
+  'compare p99 with etcd at the same rate, and during repair and compaction (4 minutes)',
 ).action((flags: CommonFlags) =>
   withSession(flags, (session) =>
     runSteady(session, timesOf(flags, { seconds: 3, warmUpMs: 700, rounds: 5 })),
   ),
 );
 
-measuring('earlier', 'gets and puts compared with each earlier release, in ten rounds; six minutes')
-  .option('--commits <list>', 'beside these commits instead', (text) => text.split(','), [
+measuring('earlier', 'compare gets and puts with each earlier release, in ten rounds (6 minutes)')
+  .option('--commits <list>', 'compare with these commits instead', (text) => text.split(','), [
     ...untaggedReleases,
   ])
   .action((flags: CommonFlags & { commits: string[] }) =>
@@ -186,10 +185,10 @@ measuring('earlier', 'gets and puts compared with each earlier release, in ten r
     ),
   );
 
-measuring('ycsb', 'YCSB A, B, C, D and F on Kindred and etcd; two minutes')
-  .option('--keys <count>', 'that are there before', count(50_000_000), 10_000)
-  .option('--value-bytes <count>', 'size of values', count(1_000_000), 100)
-  .option('--connections <count>', 'over all nodes', count(300), 12)
+measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')
+  .option('--keys <count>', 'number of keys to load first', count(50_000_000), 10_000)
+  .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
+  .option('--connections <count>', 'total connections across all nodes', count(300), 12)
   .option('--streams <count>', 'operations in flight on each connection', count(100), 8)
   .action((flags: CommonFlags & { keys: number; valueBytes: number; connections: number; streams: number }) =>
     withSession(flags, (session) => {
@@ -199,8 +198,8 @@ measuring('ycsb', 'YCSB A, B, C, D and F on Kindred and etcd; two minutes')
     }),
   );
 
-measuring('sizes', 'values of 100 B to 100 KiB on both engines, beside etcd; seven minutes')
-  .option('--value-bytes <list>', 'sizes of values', list(1_000_000), usualValueBytes)
+measuring('sizes', 'compare both engines with etcd for values from 100 B to 100 KiB (7 minutes)')
+  .option('--value-bytes <list>', 'value sizes', list(1_000_000), usualValueBytes)
   .action((flags: CommonFlags & { valueBytes: number[] }) =>
     withSession(flags, (session) =>
       runSizes(session, {
@@ -210,11 +209,11 @@ measuring('sizes', 'values of 100 B to 100 KiB on both engines, beside etcd; sev
     ),
   );
 
-measuring('matrix', 'sizes x levels x durabilities, and numbers of keys; ten minutes')
-  .option('--value-bytes <list>', 'sizes of values', list(1_000_000), usualValueBytes)
+measuring('matrix', 'measure combinations of value size, level, durability and key count (10 minutes)')
+  .option('--value-bytes <list>', 'value sizes', list(1_000_000), usualValueBytes)
   .option(
     '--keys <list>',
-    'numbers of keys of 100 bytes (10000000 takes ten minutes more)',
+    'key counts, with 100-byte values (10000000 adds 10 minutes)',
     list(50_000_000),
     [10_000, 1_000_000],
   )
@@ -229,8 +228,8 @@ measuring('matrix', 'sizes x levels x durabilities, and numbers of keys; ten min
     }),
   );
 
-measuring('scan', 'finding keys beside a walk over the engine, and gets beside a scan; two minutes')
-  .option('--keys <count>', 'that are there', count(50_000_000), 200_000)
+measuring('scan', 'compare scans with direct engine iteration, and measure gets during a scan (2 minutes)')
+  .option('number of keys to load first', 'that are there', count(50_000_000), 200_000)
   .action((flags: CommonFlags & { keys: number }) =>
     withSession(flags, (session) =>
       runScan(session, { ...timesOf(flags, { seconds: 3, warmUpMs: 500, rounds: 5 }), keys: flags.keys }),
@@ -238,29 +237,29 @@ measuring('scan', 'finding keys beside a walk over the engine, and gets beside a
   );
 
 common(
-  program.command('overload').description('beyond the peak, recovery, a reader that stops; four minutes'),
+  program.command('overload').description('measure overload, recovery, and a client that stops reading (4 minutes)'),
 )
-  .option('--times <count>', 'how many times the peak', count(100), 5)
-  .option('--seconds <count>', 'how long', count(3600), 60)
+  .option('--times <count>', 'offered load as a multiple of peak throughput', count(100), 5)
+  .option('--seconds <count>', 'duration of the overload', count(3600), 60)
   .action((flags: SessionOptions & { times: number; seconds: number }) =>
     withSession(flags, (session) => runOverload(session, { times: flags.times, seconds: flags.seconds })),
   );
 
 common(
-  program.command('scale').description('one node with many keys: opening, memory, throughput; ten minutes'),
+  program.command('scale').description('measure startup time, memory and throughput on one node with many keys (10 minutes)'),
 )
-  .option('--keys <count>', 'how many', count(100_000_000), 10_000_000)
-  .option('--few-keys <count>', 'compared with so many', count(100_000_000), 100_000)
-  .option('--reuse <directory>', 'the data that an earlier run has kept there (--keep), rather than new ones')
+  .option('--keys <count>', 'number of keys', count(100_000_000), 10_000_000)
+  .option('--few-keys <count>', 'number of keys to compare with', count(100_000_000), 100_000)
+  .option('--reuse <directory>', 'reuse the data from an earlier run with --keep')
   .action((flags: SessionOptions & { keys: number; fewKeys: number; reuse?: string }) =>
     withSession(flags, (session) =>
       runScale(session, { keys: flags.keys, fewKeys: flags.fewKeys, reuse: flags.reuse }),
     ),
   );
 
-common(program.command('nodes').description('CPU per operation as the cluster grows; three minutes'))
-  .option('--counts <list>', 'sizes of the cluster', list(50), [3, 6, 9, 12])
-  .option('--rounds <count>', 'medians of so many', count(100), 3)
+common(program.command('nodes').description('measure CPU time per operation as the cluster grows (3 minutes)'))
+  .option('--counts <list>', 'cluster sizes', list(50), [3, 6, 9, 12])
+  .option('--rounds <count>', 'number of rounds to take the median of', count(100), 3)
   .option('--rate <count>', 'operations per second', count(100_000), 1_000)
   .action((flags: SessionOptions & { counts: number[]; rounds: number; rate: number }) =>
     withSession(flags, (session) =>
@@ -272,16 +271,16 @@ common(
   program
     .command('clients')
     .description(
-      'the client libraries beside their bare stubs, and their pipelines; about a minute a client',
+      'compare the client libraries and their pipelines with plain gRPC stubs (about 1 minute per client)',
     ),
 )
   .addOption(
-    new Option('--client <name...>', 'only these; each needs its clients/*/run/setup')
+    new Option('--client <name...>', 'measure only these clients; run clients/*/run/setup for each one first')
       .choices([...clientNames])
       .default([...clientNames]),
   )
-  .option('--rounds <count>', 'medians of so many', count(100), 1)
-  .option('--seconds <number>', 'each measurement', seconds, 5)
+  .option('--rounds <count>', 'number of rounds to take the median of', count(100), 1)
+  .option('--seconds <number>', 'duration of each measurement', seconds, 5)
   .action((flags: SessionOptions & { client: ClientName[]; rounds: number; seconds: number }) =>
     withSession(flags, (session) =>
       runClients(session, { names: flags.client, rounds: flags.rounds, seconds: flags.seconds }),
@@ -295,7 +294,7 @@ common(
       'run compare, peers, latency, ycsb and matrix in a given time, then write bench/results/report.md',
     ),
 )
-  .option('--minutes <count>', 'how long all may take', count(600), 15)
+  .option('--minutes <count>', 'total time limit', count(600), 15)
   .option('--render', 'write the report from the newest results of every command, without measuring')
   .action(async (flags: SessionOptions & { minutes: number; render?: boolean }) => {
     if (flags.render === true) await renderReport();
@@ -307,21 +306,21 @@ await program.parseAsync();
 function measuring(name: string, description: string, options: { isDefault?: boolean } = {}): Command {
   return common(program.command(name, options).description(description))
     .option('--quick', 'one round of short windows, for a first look')
-    .option('--rounds <count>', 'measure each row so often, in turn, and print the medians', count(100))
-    .option('--seconds <number>', 'length of a window', seconds);
+    .option('--rounds <count>', 'number of interleaved rounds to take the median of', count(100))
+    .option('length of each measurement window', 'length of a window', seconds);
 }
 
 function common(command: Command): Command {
   return command
     .addOption(
-      new Option('--engine <kind>', 'storage of Kindred').choices(['lsm', 'btree', 'memory']).default('lsm'),
+      new Option('--engine <kind>', "Kindred's storage engine").choices(['lsm', 'btree', 'memory']).default('lsm'),
     )
-    .option('--directory <path>', 'data and logs go into a directory in it; it must be on a disk', tmpdir())
-    .option('--keep', 'do not remove that directory', false)
+    .option('--directory <path>', 'where to create the temporary directory for data and logs; must be on a disk', tmpdir())
+    .option('--keep', 'keep the temporary directory', false)
     .allowExcessArguments(false);
 }
 
-/** `--quick` shortens all; what is given counts. */
+/** `--quick` shortens the defaults, but explicit options take precedence. */
 function timesOf(
   flags: CommonFlags,
   usual: { readonly seconds: number; readonly warmUpMs: number; readonly rounds: number },

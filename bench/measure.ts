@@ -1,4 +1,4 @@
-/** Runs one row once: prepares the keys, looks at the answers, loads the servers, and takes their CPU time meanwhile. */
+/** Runs one row once: prepares the keys, checks the responses, applies the load and samples the servers' CPU time. */
 
 import { Durability } from '../src/gen/kindred/v1/types.ts';
 import { fill } from './commands/load.ts';
@@ -13,22 +13,22 @@ import type { Cluster } from './targets/cluster.ts';
 
 export interface MeasureDependencies {
   readonly clients: UnaryClients;
-  /** For the files of h2load. */
+  /** The directory for h2load's files. */
   readonly directory: string;
 }
 
 export interface MeasureOptions {
-  /** Load before the window: connections open, code is compiled. */
+  /** The time under load before the window, for opening connections and JIT compilation. */
   readonly warmUpMs: number;
   readonly windowMs: number;
-  /** Connections, over all nodes. */
+  /** The total number of connections across all nodes. */
   readonly lanes: number;
   /** Calls in flight on each connection. */
   readonly streams: number;
   readonly unaryDriver: 'h2load' | 'grpc-js';
 }
 
-/** Rejects when a server has ended, or the answers are not OK. */
+/** Rejects if a server has exited or the responses are not OK. */
 export async function measure(
   row: Row,
   cluster: Cluster,
@@ -40,7 +40,7 @@ export async function measure(
   return measurementOf(samples, cpu, options.windowMs);
 }
 
-/** A machine that is too busy gets another chance, with more time. */
+/** If the machine is too busy, the measurement is retried with more time. */
 const attemptsMax = 4;
 
 async function loadOnce(
@@ -91,7 +91,7 @@ async function prepareUnary(
   return (window) => driver.run(window);
 }
 
-/** Clusters that hold the keys of the pipelined rows of a size already. */
+/** The value sizes whose pipeline keys have already been written to each cluster. */
 const filled = new WeakMap<Cluster, Set<number>>();
 
 async function preparePipeline(row: PipelineRow, cluster: Cluster): Promise<Load> {

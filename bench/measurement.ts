@@ -1,19 +1,16 @@
-/** When operations count, and what is made of them. */
-
 import { LatencyHistogram } from '../src/cli/client/load-run.ts';
 
-/** Operations count that end within it. Milliseconds since 1970, so that processes agree. */
+/** Only operations that complete within the window count. The bounds are Unix milliseconds, so that all processes agree. */
 export interface Window {
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
-/** What a driver saw in the window. */
+/** A driver's samples from one window. */
 export interface Samples {
-  /** That succeeded. */
+  /** The number of successful operations. */
   readonly operations: number;
   readonly failures: number;
-  /** What the first failure said. */
   readonly firstFailure: string | undefined;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -46,7 +43,7 @@ export function measurementOf<Seen extends Samples>(
   };
 }
 
-/** Milliseconds since 1970, to the microsecond, and never back. */
+/** Returns monotonic Unix time in milliseconds, with microsecond precision. */
 export function epochMs(): number {
   return performance.timeOrigin + performance.now();
 }

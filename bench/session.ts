@@ -1,7 +1,4 @@
-/**
- * What every command of the bench has in common: a directory that is gone afterwards, servers that are started when they are
- * first needed and stopped at the end, and results that are kept for the report.
- */
+/** State shared by all benchmark commands: a temporary directory, servers that start on demand, and saved results. */
 
 import { execFile } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
@@ -21,9 +18,8 @@ import { redisVersion, startRedis } from './targets/cluster-redis.ts';
 import { startNoOp } from './targets/no-op.ts';
 
 /**
- * Systems under test. `kindred` has the engine of the session, `kindred-lsm` and `kindred-btree` always that one. `kindred-linearizable` has
- * a linearizable bucket, too. `bare` is the grpc-js
- * server that does nothing, `bare-store` a quorum store on the same libraries that does nothing else.
+ * The systems under test. `kindred` uses the session's engine, while `kindred-lsm` and `kindred-btree` use a fixed one.
+ * `kindred-linearizable` adds a linearizable bucket. `bare` is a no-op grpc-js server, and `bare-store` is a minimal quorum store.
  */
 export type SystemName =
   | 'kindred'
@@ -36,7 +32,7 @@ export type SystemName =
   | 'redis'
   | 'cassandra';
 
-/** For people. */
+/** Display names. */
 export const systemNames: Readonly<Record<SystemName, string>> = {
   kindred: 'Kindred',
   'kindred-lsm': 'Kindred, lsm',
@@ -51,14 +47,14 @@ export const systemNames: Readonly<Record<SystemName, string>> = {
 
 export interface SessionOptions {
   readonly engine: 'lsm' | 'btree' | 'memory';
-  /** The session's directory is made in it. */
+  /** The parent of the session's temporary directory. */
   readonly directory: string;
   readonly keep: boolean;
-  /** Measures Kindred without a warm-up: a first look, no figure to keep. */
+  /** Skips Kindred's warm-up, so the results are only a rough estimate. */
   readonly quick?: boolean;
 }
 
-/** Versions of what the figures depend on; `undefined`: not installed. */
+/** The versions of external software, or `undefined` for any that is not installed. */
 export interface Versions {
   readonly etcd: string | undefined;
   readonly redis: string | undefined;
@@ -93,7 +89,10 @@ export class Session {
     this.#quick = options.quick;
   }
 
-  /** The cluster of three (Redis, bare: the server), started the first time. `undefined` when it is not installed. */
+  /**
+   * Returns a system's three-node cluster (one server for Redis and `bare`), starting it on first use. Returns `undefined` if the
+   * system is not installed.
+   */
   async cluster(system: SystemName): Promise<Cluster | undefined> {
     const { etcd, redis, cassandra } = this.versions;
     const optional: Partial<Record<SystemName, string | undefined>> = { etcd, redis, cassandra };
@@ -101,25 +100,24 @@ export class Session {
     return this.#started(system, () => this.#start(system));
   }
 
-  /** Kindred, which is always there. */
   kindred(): Promise<Cluster> {
     return this.#started('kindred', () => this.#start('kindred'));
   }
 
-  /** A cluster that the command starts itself; it is stopped with the others. */
+  /** Registers a custom cluster, which is stopped with the others. */
   own(name: string, start: () => Promise<Cluster>): Promise<Cluster> {
     return this.#started(name, start);
   }
 
-  /** Runs nodes of Kindred until V8 has compiled what is hot; not with `--quick`. Resolves to the same cluster. */
+  /** Runs load until V8 has compiled the hot code, unless `--quick` is set. Returns the same cluster. */
   async warm(cluster: Cluster, bucket?: string): Promise<Cluster> {
     if (this.#quick) return cluster;
-    tell('warming up: until an operation of Kindred takes no less CPU than before');
+    tell("warming up until Kindred's CPU time per operation stops falling");
     await warmUp(cluster, ({ cpuMicros = Number.NaN }) => tell(`  ${cpuMicros.toFixed(0)} us`), bucket);
     return cluster;
   }
 
-  /** Stops one before the end; the next time it is asked for, it is started anew, with the same data. */
+  /** Stops a cluster early. The next use restarts it with the same data. */
   async stop(name: string): Promise<void> {
     const cluster = this.#clusters.get(name);
     this.#clusters.delete(name);
@@ -134,7 +132,7 @@ export class Session {
     this.#clusters.clear();
   }
 
-  /** Keeps results of one kind as JSON, and says where. */
+  /** Saves results as JSON and prints the path. */
   async keepResults(kind: ResultKind, results: object): Promise<void> {
     await mkdir(resultsDirectory, { recursive: true });
     const at = new Date().toISOString();
@@ -142,7 +140,7 @@ export class Session {
     const { machine, versions, engine } = this;
     const head = { at, commit: await commit(), machine, versions, engine };
     await writeFile(path, `${JSON.stringify({ ...head, ...results }, null, 2)}\n`);
-    say(`kept in ${path}`);
+    say(`saved to ${path}`);
   }
 
   #started(name: string, start: () => Promise<Cluster>): Promise<Cluster> {
@@ -181,7 +179,7 @@ export class Session {
   }
 }
 
-/** Runs `work`, and cleans up however it ends. The exit code is that of `work`, or 1 when it throws. */
+/** Runs `work` and always cleans up. Returns the exit code of `work`, or 1 if it throws. */
 export async function withSession(
   options: SessionOptions,
   work: (session: Session) => Promise<number>,
@@ -192,7 +190,7 @@ export async function withSession(
     // Servers that were killed a moment ago may still be writing.
     if (!keep) rmSync(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 50 });
   });
-  // All processes that were started are killed by the exit of this one.
+  // Exiting kills all child processes.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     process.once(signal, () => process.exit(130));
   const [machine, etcd, redis, h2load] = await Promise.all([
@@ -222,7 +220,7 @@ export async function withSession(
   }
 }
 
-/** Kinds of results, one for each command that measures. */
+/** One kind for each benchmark command. */
 export const resultKinds = [
   'compare',
   'peers',
@@ -246,7 +244,7 @@ export const resultKinds = [
 ] as const;
 export type ResultKind = (typeof resultKinds)[number];
 
-/** What all kept results begin with. */
+/** The fields common to all saved results. */
 export interface ResultHead {
   readonly at: string;
   readonly commit: string | undefined;
@@ -255,7 +253,7 @@ export interface ResultHead {
   readonly engine: string;
 }
 
-/** The newest results of one kind, or `undefined` without any. */
+/** Returns the latest results of one kind, or `undefined` if there are none. */
 export async function newestResults<Results>(kind: ResultKind): Promise<(ResultHead & Results) | undefined> {
   let names: readonly string[];
   try {
@@ -271,7 +269,7 @@ export async function newestResults<Results>(kind: ResultKind): Promise<(ResultH
   return JSON.parse(await readFile(join(resultsDirectory, newest), 'utf8'));
 }
 
-/** The machine in one or two lines. */
+/** Describes the machine in one or two lines. */
 export function describe(machine: Machine): string {
   const { cpu, cores, memoryGiB, kernel, node, syncMicros, coresBusyBefore, diskWarning } = machine;
   const busy =
@@ -284,7 +282,7 @@ export function describe(machine: Machine): string {
   ].join('\n');
 }
 
-/** The commit that was measured, `-dirty` when files differ from it; `undefined` outside of a repository. */
+/** Returns the current commit, with `-dirty` if there are local changes, or `undefined` outside a repository. */
 async function commit(): Promise<string | undefined> {
   try {
     const { stdout } = await promisify(execFile)('git', ['describe', '--always', '--dirty', '--abbrev=12'], {
@@ -296,12 +294,12 @@ async function commit(): Promise<string | undefined> {
   }
 }
 
-/** A line for people. */
+/** Prints a line of results to stdout. */
 export function say(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-/** A line about how far it is: on standard error, so that tables can be piped. */
+/** Prints progress to stderr, so that the tables can be piped. */
 export function tell(line: string): void {
   process.stderr.write(`${line}\n`);
 }

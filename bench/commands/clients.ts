@@ -1,6 +1,6 @@
 /**
- * `bench clients`: what each client library costs over the bare stub of its language, and what its pipeline gains over one call
- * for each operation; on three nodes of their own process each. What is measured is the library's own `run/bench`.
+ * `bench clients` runs each client library's `run/bench` against three node processes. It measures the library's overhead over a
+ * plain gRPC stub, and the speedup of its pipeline over unary calls.
  */
 
 import { execFile } from 'node:child_process';
@@ -17,31 +17,31 @@ export type ClientName = (typeof clientNames)[number];
 export interface ClientsOptions {
   readonly names: readonly ClientName[];
   readonly rounds: number;
-  /** Each measurement, in seconds. */
+  /** The duration of each measurement. */
   readonly seconds: number;
 }
 
-/** What `run/bench` prints: operations a second, of 64 callers or of one pipeline. */
+/** The output of `run/bench`, in operations per second for 64 callers or for one pipeline. */
 export interface ClientFigures {
   readonly stubGet: number;
   readonly clientGet: number;
-  /** One caller, one call after the other. */
+  /** The rate of one caller that makes sequential calls. */
   readonly oneGet: number;
   readonly stubPut: number;
   readonly clientPut: number;
   readonly onePut: number;
   readonly pipelineGet: number;
   readonly pipelinePut: number;
-  /** Where the client can send each key to one of its replicas itself. */
+  /** Present if the client can route each key directly to a replica. */
   readonly directGet?: number;
   readonly directPut?: number;
 }
 
 const clientsDirectory = join(import.meta.dirname, '../..', 'clients');
-/** There are at most ten measurements, and what the runtime needs to start. */
+/** Allows for runtime startup and up to ten measurements. */
 const limitMs = (seconds: number): number => (90 + 15 * seconds) * 1000;
 
-/** The exit code: 1 when a client could not be measured. */
+/** Returns exit code 1 if a client could not be measured. */
 export async function runClients(session: Session, options: ClientsOptions): Promise<number> {
   const { endpoints } = await session.kindred();
   const rounds = new Map<ClientName, ClientFigures[]>();
@@ -61,7 +61,7 @@ export async function runClients(session: Session, options: ClientsOptions): Pro
   }
   const medians = new Map([...rounds].map(([name, each]) => [name, mediansOf(each)]));
   say(
-    `\noperations a second, 100 bytes, QUORUM, 64 callers, one caller, one pipeline; medians of ${options.rounds}\n`,
+    `\noperations per second, 100 bytes, QUORUM, 64 callers, one caller, one pipeline; medians of ${options.rounds}\n`,
   );
   say(columnTable(clientsHead, clientsRows(medians)));
   await session.keepResults('clients', { options, medians: Object.fromEntries(medians) });

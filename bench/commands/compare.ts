@@ -1,6 +1,6 @@
 /**
- * `bench` and `bench compare`: Kindred beside etcd and beside the floor, row by row; and `--profile`, one row under the CPU
- * profiler. Unary calls come from h2load, the same for all.
+ * `bench` and `bench compare` compare Kindred with etcd and with a no-op baseline. `--profile` runs one row under the CPU profiler.
+ * h2load sends the unary calls to every system.
  */
 
 import { mkdir } from 'node:fs/promises';
@@ -17,25 +17,25 @@ import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 
-/** Before the first round each Kindred row runs so long, unmeasured: its code is not compiled yet, and etcd's is. */
+/** An unmeasured run of each Kindred row before the first round. Unlike etcd, Kindred needs JIT compilation. */
 const prime = { warmUpMs: 200, windowMs: 800 };
 const profiled = { warmUpMs: 3_000, windowMs: 10_000 };
 
 export interface CompareOptions extends Omit<MeasureOptions, 'unaryDriver'> {
   readonly rounds: number;
-  /** Which rows, by their names. */
+  /** Selects rows by name. */
   readonly chosen: (name: string) => boolean;
 }
 
-/** A row as it is kept. */
+/** A row as saved in the results file. */
 export interface KeptRow extends Pick<Row, 'system' | 'name' | 'comparedWith'> {
   readonly median: RowResult['median'];
 }
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runCompare(session: Session, options: CompareOptions): Promise<number> {
   const { etcd, h2load } = session.versions;
-  if (etcd === undefined) say('etcd is left out: it is not installed (Debian: apt install etcd-server)');
+  if (etcd === undefined) say('skipping etcd because it is not installed (Debian: apt install etcd-server)');
   const rows: [Row, Cluster][] = [];
   for (const row of allRows()) {
     const cluster = options.chosen(row.name) ? await session.cluster(row.system) : undefined;
@@ -80,11 +80,11 @@ export async function runCompare(session: Session, options: CompareOptions): Pro
   }
 }
 
-/** One row of Kindred, with the profiler on the node that coordinates. */
+/** Runs one Kindred row with the CPU profiler on the coordinator. */
 export async function runProfile(session: Session, options: CompareOptions): Promise<number> {
   const kindredRows = allRows().filter((row) => row.system === 'kindred' && options.chosen(row.name));
   const row = kindredRows.find(({ name }) => name === quorumPutThroughOneName) ?? kindredRows[0];
-  if (row === undefined) throw new Error('no row of Kindred has such a name');
+  if (row === undefined) throw new Error('no Kindred row matches that name');
   const profileDirectory = join(session.directory, 'profile');
   await mkdir(profileDirectory);
   const cluster = await session.own('profiled', async () =>
@@ -102,7 +102,7 @@ export async function runProfile(session: Session, options: CompareOptions): Pro
   say(
     `CPU us/op of each node, all threads: ${cpuMicrosEach?.map((each) => each.toFixed(0)).join(', ') ?? 'unknown'}`,
   );
-  // The profile is written when the node ends.
+  // The node writes the profile when it exits.
   await session.stop('profiled');
   say(await profileText(profileDirectory, { lastMs: profiled.windowMs }));
   return 0;
@@ -123,7 +123,7 @@ function runner(session: Session, options: CompareOptions): Runner {
   const unaryDriver = versions.h2load === undefined ? 'grpc-js' : 'h2load';
   if (unaryDriver === 'grpc-js') {
     say(
-      'h2load is not installed (Debian: apt install nghttp2-client): unary calls come from grpc-js, which costs much more',
+      'h2load is not installed (Debian: apt install nghttp2-client); sending unary calls with grpc-js, which uses much more CPU',
     );
   }
   const { lanes: workers, streams } = options;

@@ -1,4 +1,4 @@
-/** `bench earlier`: what gets and puts cost in this checkout, beside an earlier commit. The two are measured in turn. */
+/** `bench earlier` compares the cost of gets and puts in this checkout with an earlier commit, in alternating rounds. */
 
 import { join } from 'node:path';
 import { runCommand } from '../../tools/command.ts';
@@ -16,7 +16,7 @@ export interface EarlierOptions extends InterleavedOptions {
   readonly commits: readonly string[];
 }
 
-/** This checkout in units of an earlier commit: the medians of the ratios of all pairs. */
+/** The median ratios of this checkout to an earlier commit, over all pairs of rounds. */
 export interface PairRatios {
   readonly cpu: number;
   readonly rate: number;
@@ -37,7 +37,7 @@ const loads: Readonly<Record<string, LoadSpec>> = {
 };
 const cpuTimesMax = 1.05;
 
-/** The exit code: 0 if nothing failed and every load is known to cost at most 5 % more CPU. Throws for a commit that is unknown. */
+/** Returns exit code 0 if nothing failed and every load was measured to use at most 5% more CPU. Throws if a commit is unknown. */
 export async function runEarlier(session: Session, options: EarlierOptions): Promise<number> {
   const commits = await Promise.all(options.commits.map(hashOf));
   const checkouts = await Promise.all(commits.map(checkoutOfRelease));
@@ -53,31 +53,31 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
   for (const [name, spec] of Object.entries(loads)) {
     tell(name);
     const [own = [], ...others] = await inTurn(clusters, spec, options);
-    // Failures of an earlier commit count, too, because they make it look more expensive.
+    // The earlier commit's failures also count, because they make it look more expensive.
     for (const round of [own, ...others].flat()) failures += round.failures;
     for (const [index, commit] of commits.entries())
       rows.push({ name, commit: commit.slice(0, 8), ...pairRatios(own, others[index] ?? []) });
   }
-  say(`\nthis checkout in units of an earlier commit; medians of ${options.rounds} pairs\n`);
+  say(`\nthis checkout relative to an earlier commit; medians of ${options.rounds} pairs\n`);
   say(
     columnTable(
       ['', 'commit', 'CPU/op', 'ops/s'],
       rows.map(({ name, commit, cpu, rate }) => [name, commit, cpu.toFixed(2), rate.toFixed(2)]),
     ),
   );
-  if (failures > 0) say(`${failures} operations FAILED, so the figures mean little`);
+  if (failures > 0) say(`${failures} operations FAILED, so the results are unreliable`);
   await session.keepResults('earlier', { options, rows, failures });
   return failures > 0 || !rows.every(({ cpu }) => cpu <= cpuTimesMax) ? 1 : 0;
 }
 
-/** Ratios are taken pair by pair, because the speed of a machine drifts. `cpu` is NaN where the system does not tell it. */
+/** Computes a ratio for each pair of rounds, because machine speed drifts. `cpu` is NaN if CPU time is unavailable. */
 export function pairRatios(own: readonly Cost[], earlier: readonly Cost[]): PairRatios {
   const ratio = (figure: keyof Cost): number =>
     median(own.map((round, at) => (round[figure] ?? Number.NaN) / (earlier[at]?.[figure] ?? Number.NaN)));
   return { cpu: ratio('cpuMicros'), rate: ratio('perSecond') };
 }
 
-/** Checkouts are kept under their names, and a name such as `HEAD~1` changes its meaning. */
+/** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */
 async function hashOf(name: string): Promise<string> {
   const { exitCode, output } = await runCommand('git', [
     'rev-parse',
@@ -86,11 +86,11 @@ async function hashOf(name: string): Promise<string> {
     `${name}^{commit}`,
   ]);
   if (exitCode !== 0)
-    throw new Error(`${name} is no commit of this checkout; a shallow one needs git fetch --unshallow`);
+    throw new Error(`${name} is not a commit in this checkout; if the clone is shallow, run git fetch --unshallow`);
   return output.trim();
 }
 
-/** The rounds of each cluster. */
+/** Measures the clusters alternately and returns the rounds of each. */
 async function inTurn(
   clusters: readonly Cluster[],
   spec: LoadSpec,
@@ -99,11 +99,11 @@ async function inTurn(
   const runs = clusters.map((cluster) => ({ cluster, rounds: [] as LoadFigures[] }));
   for (const { cluster } of runs) {
     await fillOnce(cluster, spec);
-    // Not counted, because the code of this load may not be compiled yet.
+    // This run is discarded because the code for this load may not be JIT-compiled yet.
     await load(cluster, spec, options);
   }
   for (let round = 0; round < options.rounds; round++) {
-    // A cluster may still compact during the next one's turn, so the order changes.
+    // A cluster may still be compacting while the next one is measured, so alternate the order.
     for (const { cluster, rounds } of round % 2 === 0 ? runs : runs.toReversed())
       rounds.push(await load(cluster, spec, options));
   }

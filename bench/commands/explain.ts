@@ -1,6 +1,6 @@
 /**
- * `bench latency --explain`: what the slowest gets and puts waited for, at half of the peak, while the nodes compare their replicas and
- * compact their storage. The nodes record themselves (`node-probe.ts`), and slow requests are joined with that by time.
+ * `bench latency --explain` reports what the slowest gets and puts waited for, at half of peak throughput during anti-entropy and
+ * compaction. It joins the slow requests by time with the traces that the nodes record (`node-probe.ts`).
  */
 
 import { mkdir, readFile } from 'node:fs/promises';
@@ -24,9 +24,9 @@ import { busyShare, peakOf, type Series, unaryGet, unaryPut } from './latency.ts
 import { type LoadFigures, type LoadTimes, load } from './load.ts';
 
 export interface ExplainOptions extends LoadTimes {
-  /** Without other work the nodes show what their clients alone make them wait for. */
+  /** If false, the nodes have no background work, so only client load causes delays. */
   readonly isBusy: boolean;
-  /** How many small values there are. */
+  /** The number of keys with small values. */
   readonly keys: number;
 }
 
@@ -38,10 +38,10 @@ interface Measured extends Span {
 const slowestShare = 0.01;
 const clusterName = 'explained';
 const causesShown = 12;
-/** Shorter ones hold nobody up for long. */
+/** Shorter stalls don't delay requests much. */
 const stallMsShown = 5;
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runExplain(
   session: Session,
   { isBusy, keys, ...times }: ExplainOptions,
@@ -75,7 +75,7 @@ export async function runExplain(
       : await load(cluster, spec, times);
     measured.push({ series, figures, fromMs, untilMs: epochMs() });
   }
-  // They write their records when they stop.
+  // The nodes write their traces when they stop.
   await session.stop(clusterName);
   const records = await Promise.all(
     cluster.processes.map((_, index) => readRecord(join(recordDirectory, `n${index + 1}.json`))),
@@ -103,12 +103,12 @@ function sayCauses({ series: { name }, figures }: Measured, nodes: readonly Node
   const { perSecond, p50Ms, p99Ms, maxMs, slowest, failures } = figures;
   say(
     `\n${name}: ${whole(perSecond)}/s, p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
-      `longest ${maxMs.toFixed(0)} ms, ${failures} failed. The slowest ${slowest.length} waited most for:\n`,
+      `longest ${maxMs.toFixed(0)} ms, ${failures} failed. The slowest ${slowest.length} mostly waited for:\n`,
   );
   const causes = causesOf(slowest, nodes);
   sayTable(causes, nodes);
   if (!causes.some(({ cause }) => cause.endsWith(noCoreCause))) return;
-  say('\nother processes kept the machine busy; besides that they waited most for:\n');
+  say('\nother processes kept the machine busy; apart from that, the requests mostly waited for:\n');
   sayTable(causesOf(slowest, nodes, noCoreCause), nodes);
 }
 
@@ -121,11 +121,11 @@ function sayTable(causes: readonly CauseShare[], nodes: readonly NodeHistory[]):
   );
 }
 
-/** What kept event loops busy for long in one turn, whatever other processes did to the machine. */
+/** Prints the longest event-loop iterations by CPU time, which excludes interference from other processes. */
 function sayStalls(span: Span, nodes: readonly NodeHistory[]): void {
   const stalls = stallsIn(span, nodes).filter(({ longestCpuMs }) => longestCpuMs >= stallMsShown);
   if (stalls.length === 0) return;
-  say('\nthe longest turns of the event loops, by CPU time:\n');
+  say('\nthe longest event-loop iterations, by CPU time:\n');
   const rows = stalls
     .slice(0, causesShown)
     .map(({ name, times, cpuMs, longestCpuMs }) => [
@@ -135,7 +135,7 @@ function sayStalls(span: Span, nodes: readonly NodeHistory[]): void {
       cpuMs.toFixed(0),
       longestCpuMs.toFixed(1),
     ]);
-  say(columnTable(['', '', 'times', 'CPU ms in all', 'longest'], rows));
+  say(columnTable(['', '', 'times', 'total CPU ms', 'longest'], rows));
 }
 
 function causeCells(
@@ -151,7 +151,7 @@ function causeCells(
   ];
 }
 
-/** What the nodes refused or failed, with the limit that said so. */
+/** Prints the requests that the nodes rejected or failed, and the reason for each. */
 function sayFailures(records: readonly NodeRecord[]): void {
   const counts = new Map<string, number>();
   for (const { failures } of records) {

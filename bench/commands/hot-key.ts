@@ -1,6 +1,6 @@
 /**
- * `bench hot-key`: how many reads a second one key takes that a thousand want, beside as many reads of all keys, and what the readers of other
- * keys feel of it.
+ * `bench hot-key` compares 1,000 concurrent reads of one key with the same load spread over all keys, and measures the effect on
+ * readers of other keys.
  */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
@@ -12,7 +12,7 @@ const hot = 'get QUORUM, one key, 1,000 at a time';
 const all = 'get QUORUM, all keys, 1,000 at a time';
 const connections = 100;
 const closed = { kind: 'closed', inFlight: 10 } as const;
-/** Of the reads of other keys. */
+/** The allowed increase in the p99 of reads of other keys. */
 const p99TimesMax = 2;
 
 const others: LoadSpec = {
@@ -21,10 +21,10 @@ const others: LoadSpec = {
   connections: 12,
   arrivals: { kind: 'closed', inFlight: 1 },
 };
-/** A value of another size has keys of its own. */
+/** Uses a different value size so that it gets a separate key. */
 export const hotKeyLoad: LoadSpec = { ...others, connections, arrivals: closed, keys: 1, valueBytes: 101 };
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runHotKey(session: Session, options: InterleavedOptions): Promise<number> {
   const rows: LoadRow[] = [
     { system: 'kindred', name: hot, spec: hotKeyLoad },
@@ -44,12 +44,12 @@ export async function runHotKey(session: Session, options: InterleavedOptions): 
     }
   }
   const [hotMs, allMs] = [median(besideHot), median(besideAll)];
-  const code = await conclude(session, 'hot-key', 'one key that all want', { options, rows: results });
+  const code = await conclude(session, 'hot-key', 'one hot key', { options, rows: results });
   const rateOf = (name: string): number =>
     results.find((row) => row.name === name)?.median.perSecond ?? Number.NaN;
   say(`\none key: ${(rateOf(hot) / rateOf(all)).toFixed(2)} x the rate of all keys`);
   say(
-    `p99 of other keys: ${hotMs.toFixed(2)} ms beside the hot one, ${allMs.toFixed(2)} ms beside the same load on all keys: ` +
+    `p99 of other keys: ${hotMs.toFixed(2)} ms with the hot key, ${allMs.toFixed(2)} ms with the same load spread over all keys: ` +
       `${(hotMs / allMs).toFixed(2)} x (goal: at most ${p99TimesMax} x)`,
   );
   return code;

@@ -1,7 +1,7 @@
 /**
- * `node bench/commands/import.ts [ROWS] [OPTIONS OF DEV]`: imports a generated CSV file (1,000,000 rows by default) into a new `kindred dev` cluster with
- * default settings. It reports the rate, the CPU time per row, and the command's peak memory beside that for a tenth of the rows.
- * It needs Linux for the nodes' CPU time.
+ * `node bench/commands/import.ts [ROWS] [DEV OPTIONS]` imports a generated CSV file (1,000,000 rows by default) into a new `kindred
+ * dev` cluster with default settings. It reports the rate, the CPU time per row, and the command's peak memory compared with an
+ * import of a tenth of the rows. Reading the nodes' CPU time requires Linux.
  */
 
 import { execFile, spawn } from 'node:child_process';
@@ -32,7 +32,7 @@ function writeCsv(path: string, count: number): void {
   }
 }
 
-/** The CPU time of the children of a process, in microseconds. */
+/** Returns the CPU time of a process's children, in microseconds. */
 function childrenCpuMicros(pid: number): number {
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
   return children.reduce((sum, child) => {

@@ -1,6 +1,6 @@
 /**
- * `bench latency`: latency at fixed rates, as shares of the peak, counted from when operations were due. And at half of the
- * peak while the trees of all nodes are compared and large writes keep the storage compacting.
+ * `bench latency` measures latency from each operation's scheduled start, at fixed fractions of peak throughput. It also measures
+ * at half of the peak while anti-entropy runs on all nodes and large writes keep the storage engine compacting.
  */
 
 import { join } from 'node:path';
@@ -14,13 +14,13 @@ import type { Cluster } from '../targets/cluster.ts';
 import { type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
 export interface LatencyOptions extends LoadTimes {
-  /** Of the peak. */
+  /** Fractions of peak throughput. */
   readonly shares: readonly number[];
 }
 
-/** One point of a curve. */
+/** One point on a latency curve. */
 export interface LatencyPoint {
-  /** Of the peak. */
+  /** The fraction of peak throughput. */
   readonly share: number;
   readonly askedPerSecond: number;
   readonly perSecond: number;
@@ -36,15 +36,15 @@ export interface LatencyPoint {
 export interface LatencySeries {
   readonly system: SystemName;
   readonly name: string;
-  /** With as much in flight as makes it fastest. */
+  /** The throughput at the best concurrency. */
   readonly peakPerSecond: number;
   readonly points: readonly LatencyPoint[];
 }
 
-/** Half of the peak while there is other work. */
+/** A measurement at half of the peak, with background work. */
 export interface BusyPoint extends LatencyPoint {
   readonly name: string;
-  /** That the storage of all nodes made meanwhile, where it says so. */
+  /** The number of compactions on all nodes during the measurement, if the engine logs them. */
   readonly compactions: number;
 }
 
@@ -52,7 +52,7 @@ const connections = 12;
 const peakInFlight = 16;
 const pipelinePeakInFlight = 512;
 const streams = 3;
-/** Of the peak, while the nodes have other work. */
+/** The fraction of peak throughput to use while the nodes have background work. */
 export const busyShare = 0.5;
 const busySeconds = 10;
 const one = ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
@@ -97,7 +97,7 @@ const allSeries: readonly Series[] = [
   },
 ];
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runLatency(session: Session, options: LatencyOptions): Promise<number> {
   const series: LatencySeries[] = [];
   for (const each of allSeries) {
@@ -105,7 +105,7 @@ export async function runLatency(session: Session, options: LatencyOptions): Pro
     if (cluster !== undefined) series.push(await curve(cluster, each, options));
   }
   const busy = await whileBusy(session, series, options);
-  say(`\nlatency from when an operation was due, ${options.windowMs / 1000} s at each rate\n`);
+  say(`\nlatency from each operation's scheduled start, ${options.windowMs / 1000} s at each rate\n`);
   const row = (name: string, point: LatencyPoint): string[] => [
     name,
     `${Math.round(point.share * 100)} % of peak${point.failures > 0 ? ` (${point.failures} FAILED)` : ''}`,
@@ -116,7 +116,7 @@ export async function runLatency(session: Session, options: LatencyOptions): Pro
   ];
   say(
     columnTable(
-      ['', '', 'asked/s', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'client p99 ms', 'CPU us/op'],
+      ['', '', 'offered/s', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'client p99 ms', 'CPU us/op'],
       [
         ...series.flatMap(({ system, name, points }) =>
           points.map((point) => row(`${system} ${name}`, point)),
@@ -130,14 +130,14 @@ export async function runLatency(session: Session, options: LatencyOptions): Pro
   return failed ? 1 : 0;
 }
 
-/** The most operations a second, with as much in flight as makes the system fastest. */
+/** Returns the peak throughput in operations per second, at the system's best concurrency. */
 export async function peakOf(cluster: Cluster, series: Series, times: LoadTimes): Promise<number> {
   const { system, name } = series;
   const spec = { ...series.spec, arrivals: { kind: 'closed', inFlight: inFlightOf(series) } } as const;
   await fillOnce(cluster, spec);
-  // Twice as long: the first half compiles what is hot.
+  // Extend the warm-up so that the hot code is JIT-compiled.
   const { perSecond } = await load(cluster, spec, { ...times, warmUpMs: times.warmUpMs + times.windowMs });
-  if (perSecond === 0) throw new Error(`${system} ${name}: the peak is 0, the machine is too busy`);
+  if (perSecond === 0) throw new Error(`${system} ${name}: peak throughput is 0 because the machine is too busy`);
   tell(`${system} ${name}: peak ${whole(perSecond)}/s`);
   return perSecond;
 }
@@ -149,7 +149,7 @@ async function curve(cluster: Cluster, series: Series, options: LatencyOptions):
   for (const share of options.shares) {
     const figures = await atRate(cluster, series, peakPerSecond * share, options);
     points.push(pointOf(share, peakPerSecond * share, figures));
-    tell(`${system} ${name}: ${Math.round(share * 100)} % of it: p99 ${figures.p99Ms.toFixed(2)} ms`);
+    tell(`${system} ${name}: ${Math.round(share * 100)} % of peak: p99 ${figures.p99Ms.toFixed(2)} ms`);
   }
   return { system, name, peakPerSecond, points };
 }

@@ -1,4 +1,4 @@
-/** `bench linearizable`: what linearizable buckets do beside etcd, and how many increments a second one counter of theirs takes. */
+/** `bench linearizable` compares linearizable buckets with etcd, and measures the increment rate of one linearizable counter. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
 import { whole } from '../report/format.ts';
@@ -11,17 +11,17 @@ const firstPut = 'put, a new key each time';
 const get = 'get';
 const compareAndSet = 'compare and set, one key, 12 clients';
 const hotCounter = 'one counter, 100 clients';
-/** Of etcd's rate. */
+/** The goals, as multiples of etcd's rate. */
 const ratiosMin = { [put]: 1, [putToLeader]: 1, [firstPut]: 0.9, [get]: 2, [compareAndSet]: 1 } as const;
 const incrementsPerSecondMin = 10_000;
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runLinearizable(session: Session, options: InterleavedOptions): Promise<number> {
   const writes = { mix: { shares: { update: 1 }, distribution: 'uniform' } } as const;
   const inserts = { mix: { shares: { insert: 1 }, distribution: 'uniform' } } as const;
   const rows = [
     ...both(put, 12, 4, writes),
-    // Twelve connections carry the calls in both stores: each of these clients uses one to every node of Kindred.
+    // Both stores get twelve connections, because each of these clients connects to every Kindred node.
     row('kindred-linearizable', putToLeader, 4, 12, { ...writes, toLeader: true }),
     row('etcd', putToLeader, 12, 4, { ...writes, toLeader: true }),
     ...both(firstPut, 12, 4, inserts).map((each) => ({ ...each, hasNewKeys: true })),
@@ -32,7 +32,7 @@ export async function runLinearizable(session: Session, options: InterleavedOpti
     }),
   ];
   const results = await interleaved(session, rows, options);
-  const heading = 'linearizable buckets beside etcd';
+  const heading = 'linearizable buckets compared with etcd';
   const code = await conclude(session, 'linearizable', heading, { options, rows: results });
   const rateOf = (system: LoadRow['system'], wanted: string): number =>
     results.find((each) => each.system === system && each.name === wanted)?.median.perSecond ?? Number.NaN;

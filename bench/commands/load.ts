@@ -1,4 +1,4 @@
-/** Runs one load of our own generator against a cluster, with the CPU time and the memory of the servers meanwhile. */
+/** Runs the built-in load generator against a cluster, and samples the servers' CPU time and memory. */
 
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { type Driver, startDriver } from '../load/driver.ts';
@@ -14,13 +14,12 @@ export interface LoadTimes {
   readonly windowMs: number;
 }
 
-/** What one load came to. */
 export interface LoadFigures extends LoadSamples, Measurement {
-  /** Of each server, at the end of the window. */
+  /** The resident memory of each server at the end of the window. */
   readonly residentBytes: readonly number[];
 }
 
-/** What etcd promises, 100 bytes, uniform: a start for others. */
+/** The base for other loads: etcd's guarantees, 100-byte values and uniformly chosen keys. */
 export const plainLoad: Omit<LoadSpec, 'target' | 'arrivals' | 'connections'> = {
   mix: { shares: { read: 1 }, distribution: 'uniform' },
   keys: 10_000,
@@ -30,13 +29,15 @@ export const plainLoad: Omit<LoadSpec, 'target' | 'arrivals' | 'connections'> = 
   durability: Durability.DURABILITY_SYNC_QUORUM,
 };
 
-/** Rejects when a server has ended. Failed operations are in the figures. */
+/** Rejects if a server has exited. Failed operations are reported in the result. */
 export async function load(cluster: Cluster, spec: LoadSpec, times: LoadTimes): Promise<LoadFigures> {
   const [figures] = await loadTogether(cluster, [spec], times);
   return figures as LoadFigures;
 }
 
-/** Several loads in one window. It begins when all generators are ready, because to start one takes a core for a second. */
+/**
+ * Runs several loads in one window. The window opens when all generators are ready, because each needs a second of CPU to start.
+ */
 export async function loadTogether(
   cluster: Cluster,
   specs: readonly LoadSpec[],
@@ -64,18 +65,17 @@ function openDriver(
   return cluster.driver === undefined ? startDriver(job) : cluster.driver.open(job);
 }
 
-/** What each server occupies now. */
 export function residentBytes(cluster: Cluster): readonly number[] {
   return cluster.processes.map((server) => server.memory()?.residentBytes ?? 0);
 }
 
-/** Writes every key once, in the cheapest way that the system has. Throws when one fails again and again. */
+/** Writes every key once, using the system's cheapest method. Throws if a write keeps failing. */
 export async function fill(
   cluster: Pick<Cluster, 'endpoints' | 'driver'>,
   spec: Pick<LoadSpec, 'target' | 'keys' | 'valueBytes' | 'bucket'>,
 ): Promise<void> {
   const { target, keys, valueBytes, bucket } = spec;
-  // etcd takes requests of 1.5 MiB.
+  // etcd limits requests to 1.5 MiB.
   const fitsTxn = valueBytes * txnOperations <= 2 ** 20;
   const cheapest = { kindred: 'kindred-pipeline', etcd: fitsTxn ? 'etcd-txn' : 'etcd' } as const;
   let inFlight = inFlightOf(target, valueBytes);
@@ -86,10 +86,10 @@ export async function fill(
       target: target === 'kindred' || target === 'etcd' ? cheapest[target] : target,
       keys,
       valueBytes,
-      // All three copies: a read at ONE must find the key wherever it asks. Not synced: a run that dies here is thrown away.
+      // Write to all replicas, so that a read at ONE finds the key on any node. Skip fsync, because a crashed run is discarded.
       writeLevel: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
       durability: Durability.DURABILITY_BUFFERED,
-      // Linearizable buckets take no other level.
+      // Linearizable buckets accept no other level.
       ...(bucket !== undefined && {
         bucket,
         writeLevel: plainLoad.writeLevel,
@@ -101,17 +101,17 @@ export async function fill(
     if (operations >= keys) return;
     if (attempt === fillAttemptsMax) {
       throw new Error(
-        `${target}: ${keys - operations} of ${keys} first puts of ${valueBytes} bytes failed: ${JSON.stringify(failuresByCode)}`,
+        `${target}: ${keys - operations} of ${keys} initial puts of ${valueBytes} bytes failed: ${JSON.stringify(failuresByCode)}`,
       );
     }
-    // A machine that is very busy cannot do so many at once.
+    // A very busy machine can't handle this much concurrency.
     inFlight = Math.max(1, Math.floor(inFlight / 4));
   }
 }
 
 const fillAttemptsMax = 4;
 
-/** Enough to be busy, and not so much that values fill the memory of the server. */
+/** Returns enough concurrency to saturate the server without filling its memory with values. */
 function inFlightOf(target: LoadJob['target'], valueBytes: number): number {
   const most = target.startsWith('etcd') ? 8 : 512;
   return Math.max(4, Math.min(most, Math.floor(2 ** 21 / valueBytes)));

@@ -1,6 +1,6 @@
 /**
- * `bench matrix`: how throughput changes with the size of values, the level, the durability and the number of keys. One row
- * for each size x level x durability, and for each number of keys of 100 bytes; Kindred alone.
+ * `bench matrix` measures Kindred's throughput for each combination of value size, consistency level and durability, and for each
+ * key count with 100-byte values.
  */
 
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
@@ -19,7 +19,7 @@ export interface MatrixOptions extends InterleavedOptions {
   readonly keys: readonly number[];
 }
 
-/** A row with where it stands in the matrix. */
+/** A row and its position in the matrix. */
 export interface MatrixResult extends LoadRowResult {
   readonly valueBytes: number;
   readonly keys: number;
@@ -37,22 +37,21 @@ const durabilities = {
 const connections = 12;
 const unaryInFlight = 4;
 const streams = 3;
-/** All values of a size together: more keys of large values would measure the disk that they fill. */
+/** The limit on the total data per value size. With more data, large values would only measure the disk. */
 const sizedBytesMax = 100 * 1024 * 1024;
 const sizedKeysMax = 10_000;
 
-/** Sizes of values that are measured, if nothing else is said. */
+/** The default value sizes. */
 export const usualValueBytes: readonly number[] = [100, 1024, 10 * 1024, 100 * 1024];
 
-/** How many keys there are of a size. */
 export function keysOfSize(valueBytes: number): number {
   return Math.min(sizedKeysMax, Math.floor(sizedBytesMax / valueBytes));
 }
 
-/** All operations in flight together. */
+/** The limit on the total bytes in flight. */
 const inFlightBytesMax = 4 * 1024 * 1024;
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runMatrix(session: Session, options: MatrixOptions): Promise<number> {
   const results: MatrixResult[] = [];
   for (const valueBytes of options.valueBytes) {
@@ -130,7 +129,7 @@ function row(
   };
 }
 
-/** `100 B`, `10 KiB`. */
+/** Formats a size, as in `100 B` or `10 KiB`. */
 export function sizeText(bytes: number): string {
   return bytes >= 1024 && bytes % 1024 === 0 ? `${bytes / 1024} KiB` : `${bytes} B`;
 }

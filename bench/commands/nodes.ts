@@ -1,6 +1,6 @@
 /**
- * `bench nodes`: what an operation costs as the cluster grows. On one machine the nodes share the cores, so that throughput
- * says nothing; CPU for each operation at a fixed, low rate does, without what idle nodes take.
+ * `bench nodes` measures the cost of an operation as the cluster grows. The nodes share one machine's cores, so throughput is
+ * meaningless. Instead, it reports CPU time per operation at a low fixed rate, minus idle CPU time.
  */
 
 import { join } from 'node:path';
@@ -20,23 +20,23 @@ export interface NodesOptions {
   readonly perSecond: number;
 }
 
-/** One size of cluster. */
+/** The results for one cluster size. */
 export interface NodesPoint {
   readonly nodes: number;
-  /** CPU of one idle node: milliseconds each second. */
+  /** The CPU time of one idle node, in milliseconds per second. */
   readonly idleMsPerSecond: number;
-  /** Of all nodes for one operation, without what they take when idle. */
+  /** The CPU time of all nodes per operation, minus their idle CPU time. */
   readonly cpuMicros: Readonly<Record<string, number>>;
 }
 
 const times = { warmUpMs: 2_000, windowMs: 3_000 };
 const idleMs = 4_000;
 
-/** The exit code: 0. */
+/** Always returns exit code 0. */
 export async function runNodes(session: Session, options: NodesOptions): Promise<number> {
   const points: NodesPoint[] = [];
   for (const count of options.counts) points.push(await measured(session, count, options));
-  say(`\nthree copies, 100 bytes, unary, ${options.perSecond}/s; medians of ${options.rounds} rounds\n`);
+  say(`\nthree replicas, 100 bytes, unary, ${options.perSecond}/s; medians of ${options.rounds} rounds\n`);
   say(columnTable(nodesHead, nodesRows(points)));
   await session.keepResults('nodes', { options, points });
   return 0;
@@ -78,7 +78,7 @@ async function measured(session: Session, nodes: number, options: NodesOptions):
   const puts: number[] = [];
   const gets: number[] = [];
   for (let round = 0; round < options.rounds; round++) {
-    // What the load before left to do is not idleness.
+    // Let the previous load's background work finish before measuring idle CPU time.
     await sleep(1_000);
     const fromMs = epochMs();
     const cpu = (await cpuPerSecond(cluster, { fromMs, untilMs: fromMs + idleMs })) ?? [];

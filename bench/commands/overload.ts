@@ -1,6 +1,6 @@
 /**
- * `bench overload`: several times the peak, at a fixed rate, for some time: how much is still done in time (goodput), how
- * long the admitted take, what the nodes occupy, and how soon all is well afterwards. And a reader that stops reading.
+ * `bench overload` offers a multiple of peak throughput at a fixed rate. It measures goodput, the latency of admitted requests,
+ * memory use and recovery time. It also tests a client that stops reading.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,7 +16,7 @@ import type { Cluster } from '../targets/cluster.ts';
 import { type LoadSpec, type LoadTimes, load, plainLoad, residentBytes } from './load.ts';
 
 export interface OverloadOptions {
-  /** How many times the peak. */
+  /** The offered load, as a multiple of peak throughput. */
   readonly times: number;
   readonly seconds: number;
 }
@@ -27,14 +27,14 @@ interface OverloadResult {
   readonly peakP99Ms: number;
   readonly peakResidentBytes: number;
   readonly offeredPerSecond: number;
-  /** Answered well, each second: what was offered and is neither refused, late, nor shed by the client. */
+  /** Successful operations per second. Excludes operations that were rejected, late or shed by the client. */
   readonly goodputPerSecond: number;
   readonly p99Ms: number;
   readonly failuresByCode: Readonly<Record<string, number>>;
   readonly shed: number;
-  /** The most that one node occupied. */
+  /** The peak resident memory of any node. */
   readonly residentBytesMax: number;
-  /** Until a whole second of half of the peak was answered, with the latency it had before; `undefined`: not in time. */
+  /** The time until the cluster served half of the peak for a full second at its earlier latency, or `undefined` on timeout. */
   readonly recoverySeconds: number | undefined;
   readonly recovery: readonly LoadSecond[];
 }
@@ -46,7 +46,6 @@ interface SlowReaderResult {
   readonly residentBytesMax: number;
 }
 
-/** All results, as they are kept. */
 export interface OverloadResults {
   readonly options: OverloadOptions;
   readonly loads: readonly OverloadResult[];
@@ -55,16 +54,16 @@ export interface OverloadResults {
 
 const connections = 48;
 const peakInFlight = 8;
-/** A client that waits no longer than this gains nothing from a later answer. */
+/** The client's deadline. Later responses are useless. */
 const timeoutMs = 1_000;
 const recoverySecondsMax = 15;
-/** A second counts as well again with so much of the rate, and with no more than so many times the latency. */
+/** The cluster has recovered when one second reaches this fraction of the rate, within the latency multiple below. */
 const recoveredShare = 0.95;
 const recoveredP99Times = 2;
 const recoveredP99MsMin = 10;
 const lookMs = 250;
 
-/** The exit code: 0; what the figures are worth stands in the table. */
+/** Always returns exit code 0. The table shows the outcome. */
 export async function runOverload(session: Session, options: OverloadOptions): Promise<number> {
   const cluster = await session.kindred();
   const loads: OverloadResult[] = [];
@@ -83,12 +82,12 @@ export async function runOverload(session: Session, options: OverloadOptions): P
   }
   const slowReader = await readerThatStops(cluster);
   say(
-    `\n${options.times} times the peak for ${options.seconds} s; deadline ${timeoutMs} ms; latencies of what was answered well\n`,
+    `\n${options.times} times the peak for ${options.seconds} s; deadline ${timeoutMs} ms; latencies of successful requests\n`,
   );
   say(overloadTable(loads));
   for (const { name, failuresByCode, shed } of loads) {
     say(
-      `${name}: refused or failed, by gRPC code: ${JSON.stringify(failuresByCode)}; shed by the client: ${shed}`,
+      `${name}: rejected or failed, by gRPC code: ${JSON.stringify(failuresByCode)}; shed by the client: ${shed}`,
     );
   }
   say(slowReaderText(slowReader));
@@ -96,7 +95,6 @@ export async function runOverload(session: Session, options: OverloadOptions): P
   return 0;
 }
 
-/** One line for each load. */
 export function overloadTable(loads: readonly OverloadResult[]): string {
   return columnTable(overloadHead, overloadRows(loads));
 }
@@ -132,8 +130,8 @@ export function overloadRows(loads: readonly OverloadResult[]): readonly (readon
 export function slowReaderText(result: SlowReaderResult): string {
   const { requests, askedBytes, residentBytesBefore, residentBytesMax } = result;
   return (
-    `a reader that stops reading: asked for ${mebibytes(askedBytes)} MiB in ${requests} gets of 100 KiB and took nothing; ` +
-    `its node went from ${mebibytes(residentBytesBefore)} to at most ${mebibytes(residentBytesMax)} MiB`
+    `a client that stops reading: requested ${mebibytes(askedBytes)} MiB in ${requests} gets of 100 KiB and read nothing; ` +
+    `the node's memory went from ${mebibytes(residentBytesBefore)} to at most ${mebibytes(residentBytesMax)} MiB`
   );
 }
 
@@ -147,11 +145,11 @@ async function overloaded(
   const closed = { ...spec, arrivals: { kind: 'closed', inFlight: peakInFlight } } as const;
   await fillOnce(cluster, closed);
   const peak = await load(cluster, closed, times);
-  if (peak.perSecond === 0) throw new Error(`${name}: the peak is 0, the machine is too busy`);
+  if (peak.perSecond === 0) throw new Error(`${name}: peak throughput is 0 because the machine is too busy`);
   const half = { kind: 'open', perSecond: peak.perSecond / 2, whenFull: 'wait' } as const;
   const before = await load(cluster, { ...spec, arrivals: half }, { warmUpMs: 1_000, windowMs: 4_000 });
   const offeredPerSecond = peak.perSecond * options.times;
-  tell(`${name}: peak ${Math.round(peak.perSecond)}/s; now ${Math.round(offeredPerSecond)}/s`);
+  tell(`${name}: peak ${Math.round(peak.perSecond)}/s; offering ${Math.round(offeredPerSecond)}/s`);
 
   const job = { ...spec, kind: 'load', endpoints: cluster.endpoints } as const;
   const [flood, probe] = await Promise.all([
@@ -186,7 +184,7 @@ async function overloaded(
   };
 }
 
-/** The most that one node occupies until then. */
+/** Returns the peak resident memory of any node until `untilMs`. */
 async function mostResident(cluster: Cluster, untilMs: number): Promise<number> {
   let most = 0;
   while (epochMs() < untilMs) {
@@ -201,7 +199,7 @@ const slowKeys = 500;
 const slowRequests = 4_000;
 const slowSeconds = 10;
 
-/** Grants the node a window of 2 GiB, asks for far more than 32 MiB, and reads nothing. */
+/** Grants the node a 2 GiB flow-control window, requests far more than 32 MiB, and reads nothing. */
 async function readerThatStops(cluster: Cluster): Promise<SlowReaderResult> {
   const spec: LoadSpec = {
     ...plainLoad,
@@ -212,7 +210,7 @@ async function readerThatStops(cluster: Cluster): Promise<SlowReaderResult> {
     arrivals: { kind: 'closed', inFlight: 16 },
   };
   await fillOnce(cluster, spec);
-  // The heap takes the size that such answers need anyway.
+  // Let the heap grow to the size that these responses normally need.
   await load(cluster, spec, { warmUpMs: 2_000, windowMs: 2_000 });
   const [endpoint = ''] = cluster.endpoints;
   const [first] = cluster.processes;

@@ -1,8 +1,8 @@
 /**
- * `bench peers`: Kindred's Pipeline beside the best that etcd and Redis do with as many operations in flight, and beside a
- * bare quorum store. etcd: unary
- * calls, and Txn of 64 keys, counted per key, which is one entry of its log. Redis: one node without copies, pipelined.
- * `bench cassandra`: Kindred and etcd beside Cassandra, apart, since its JVMs need some seconds to be as fast as they get.
+ * `bench peers` compares Kindred's Pipeline with etcd, Redis and a minimal quorum store at the same concurrency. etcd runs unary
+ * calls and 64-key transactions, which are one log entry each and are counted per key. Redis is one pipelined, unreplicated node.
+ *
+ * `bench cassandra` compares Kindred and etcd with Cassandra. It is separate because the JVMs take a while to warm up.
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -10,7 +10,7 @@ import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '..
 import type { ResultKind, Session, SystemName } from '../session.ts';
 import { type LoadSpec, plainLoad } from './load.ts';
 
-/** Enough for etcd's best: more in flight only waits. Kindred takes 1,024 on a stream. */
+/** Enough to saturate etcd, so more concurrency only adds queueing. Kindred accepts 1,024 per stream. */
 const pipelineInFlight = 512;
 const unaryInFlight = 64;
 const txnInFlight = 4;
@@ -63,12 +63,12 @@ export interface PeersOptions extends InterleavedOptions {
   readonly valueBytes: number;
 }
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export function runPeers(session: Session, options: PeersOptions): Promise<number> {
   return run(session, { kind: 'peers', systems: ['kindred', 'bare-store', 'etcd', 'redis'] }, options);
 }
 
-/** The same with Cassandra, which must be prepared. */
+/** Like `runPeers`, but with Cassandra. Call `prepareCassandra` first. */
 export function runCassandra(session: Session, options: PeersOptions): Promise<number> {
   return run(session, { kind: 'cassandra', systems: ['kindred', 'etcd', 'cassandra'] }, options);
 }

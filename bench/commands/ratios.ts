@@ -1,6 +1,6 @@
 /**
- * `bench --check`: what Kindred costs in units of the floor, a bare grpc-js server that does nothing, measured in the same
- * run; compared with what was committed. Machines differ, and so do hours on one machine; the ratios hardly do.
+ * `bench --check` measures Kindred relative to a no-op grpc-js server (the baseline) in the same run, and compares the ratios with
+ * the committed ones. Absolute speed varies across machines and over time, but the ratios barely do.
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
@@ -13,7 +13,7 @@ import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 
-/** `cpu get ONE` and such: higher is better, and 1 is the floor. */
+/** Ratios by name, such as `cpu get ONE`. Higher is better, and 1 equals the baseline. */
 export type Ratios = Readonly<Record<string, number>>;
 
 export interface RatiosOptions extends InterleavedOptions {
@@ -22,7 +22,7 @@ export interface RatiosOptions extends InterleavedOptions {
 }
 
 const committedPath = join(import.meta.dirname, '../ratios.json');
-/** A ratio that is lower than so much of the committed one has fallen. */
+/** A ratio below this fraction of the committed value is a regression. */
 const shareMin = 0.75;
 
 const one = ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
@@ -36,7 +36,7 @@ const pipelined = {
 } as const;
 
 const floor: LoadSpec = { ...unary, target: 'bare', connections: 4 };
-/** Of puts only CPU is compared: how many a second there are is a matter of the disk. */
+/** Puts are compared only by CPU time, because their throughput depends on the disk. */
 const rows: Readonly<Record<string, LoadSpec>> = {
   'no-op': { ...unary, target: 'no-op' },
   'get ONE': { ...unary, target: 'kindred', readLevel: one },
@@ -46,34 +46,34 @@ const rows: Readonly<Record<string, LoadSpec>> = {
   'pipelined put QUORUM': { ...pipelined, ...put },
 };
 
-/** A check takes no longer than about this: a machine on which it would is too busy for any verdict. */
+/** The approximate time limit for a check. A machine that needs longer is too busy to give a reliable result. */
 const checkMsMax = 100_000;
 const roundsMin = 3;
 
-/** The exit code: 1 when a ratio has fallen. */
+/** Returns exit code 1 if a ratio has regressed. */
 export async function runRatios(session: Session, options: RatiosOptions): Promise<number> {
   const untilMs = options.check ? performance.now() + checkMsMax : Number.POSITIVE_INFINITY;
   const committed = options.check ? await committedRatios() : undefined;
   const rounds: Ratios[] = [];
   await addRounds(session, options, { rounds, prime: true, untilMs });
   if (rounds.length < Math.min(roundsMin, options.rounds)) {
-    say(`no verdict: this machine is too busy for ${roundsMin} good rounds`);
-    // Nothing was found; but nothing could be written either.
+    say(`inconclusive: this machine is too busy to complete ${roundsMin} valid rounds`);
+    // No regression was found, but there are no ratios to write either.
     return options.write ? 1 : 0;
   }
   let fallen = committed === undefined ? [] : fallenRatios(medianRatios(rounds), committed);
   if (fallen.length > 0) {
-    // A machine that was busy with something else for some seconds is no reason to fail.
-    tell(`again, because of ${fallen.join(', ')}`);
+    // Measure again, so that a few seconds of unrelated load don't fail the check.
+    tell(`measuring again because of ${fallen.join(', ')}`);
     await addRounds(session, options, { rounds, prime: false, untilMs });
     fallen = committed === undefined ? [] : fallenRatios(medianRatios(rounds), committed);
   }
   const ratios = medianRatios(rounds);
-  say(`\nfloor / Kindred for CPU, Kindred / floor for ops/s; medians of ${rounds.length} rounds\n`);
+  say(`\nbaseline / Kindred for CPU, Kindred / baseline for ops/s; medians of ${rounds.length} rounds\n`);
   say(ratiosTable(ratios, committed));
   await session.keepResults('ratios', { options, ratios, rounds });
   if (options.write) {
-    // How many calls there are a second is shown, and not checked: it depends on what else the machine does.
+    // Throughput is shown but not checked, because it depends on other load on the machine.
     const rounded = Object.fromEntries(
       Object.entries(ratios)
         .filter(([name]) => name.startsWith('cpu '))
@@ -84,14 +84,14 @@ export async function runRatios(session: Session, options: RatiosOptions): Promi
   }
   for (const name of fallen) {
     say(
-      `${name} has fallen from ${committed?.[name]} to ${ratios[name]?.toFixed(3)}: by more than ${(1 - shareMin) * 100} %`,
+      `${name} dropped from ${committed?.[name]} to ${ratios[name]?.toFixed(3)}, which is more than ${(1 - shareMin) * 100} %`,
     );
   }
-  if (fallen.length > 0) say('If that is meant, commit what --write-ratios writes on a quiet machine.');
+  if (fallen.length > 0) say('If this is intended, run --write-ratios on an idle machine and commit the result.');
   return fallen.length > 0 ? 1 : 0;
 }
 
-/** The names of ratios that are much lower than the committed ones. Those that only one side has are no business of it. */
+/** Returns the names of the ratios that regressed. Ignores ratios that are missing from either side. */
 export function fallenRatios(ratios: Ratios, committed: Ratios): string[] {
   return Object.keys(committed).filter((name) => {
     const ratio = ratios[name];
@@ -99,7 +99,7 @@ export function fallenRatios(ratios: Ratios, committed: Ratios): string[] {
   });
 }
 
-/** The medians of some rounds, ratio by ratio. */
+/** Returns the median of each ratio across the rounds. */
 export function medianRatios(rounds: readonly Ratios[]): Ratios {
   return Object.fromEntries(
     Object.keys(rounds[0] ?? {}).map((name) => [
@@ -115,7 +115,7 @@ async function addRounds(
   into: { readonly rounds: Ratios[]; readonly prime: boolean; readonly untilMs: number },
 ): Promise<void> {
   const [kindred, bare] = [await session.kindred(), await session.cluster('bare')];
-  if (bare === undefined) throw new Error('the floor is always installed');
+  if (bare === undefined) throw new Error('the baseline server is always available');
   for (const spec of Object.values(rows)) {
     await fillOnce(kindred, spec);
     if (into.prime) await load(kindred, spec, { ...options, windowMs: primeMs });
@@ -126,12 +126,12 @@ async function addRounds(
     const ratios = await oneRound(kindred, bare, options);
     if (ratios !== undefined) into.rounds.push(ratios);
     tell(
-      `round ${round} of ${options.rounds}${ratios === undefined ? ': nodes refused calls, it does not count' : ''}`,
+      `round ${round} of ${options.rounds}${ratios === undefined ? ': discarded because nodes rejected calls' : ''}`,
     );
   }
 }
 
-/** `undefined` when calls failed: nodes that are starved of CPU refuse, and their figures say nothing. */
+/** Returns `undefined` if calls failed. CPU-starved nodes reject calls, which makes their results meaningless. */
 async function oneRound(
   kindred: Cluster,
   bare: Cluster,
@@ -154,7 +154,7 @@ async function oneRound(
 const rejectedCode = '8';
 const failedShareMax = 0.01;
 
-/** Long enough for V8 to compile what is hot. */
+/** Long enough for V8 to compile the hot code. */
 const primeMs = 1_000;
 
 function addRatios(
@@ -187,7 +187,7 @@ async function committedRatios(): Promise<Ratios> {
   try {
     text = await readFile(committedPath, 'utf8');
   } catch {
-    throw new Error(`${committedPath} is not there: --write-ratios writes it`);
+    throw new Error(`${committedPath} does not exist; create it with --write-ratios`);
   }
   return JSON.parse(text);
 }

@@ -1,4 +1,4 @@
-/** `bench scale`: one node with many keys of 100 bytes: time to open, memory, and throughput beside that with few keys. */
+/** `bench scale` compares startup time, memory and throughput on one node with many and with few keys, using 100-byte values. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,20 +13,20 @@ import { fill, type LoadSpec, load, plainLoad } from './load.ts';
 export interface ScaleOptions {
   readonly keys: number;
   readonly fewKeys: number;
-  /** Where an earlier run with `--keep` has left its data, which are then not written again. */
+  /** The data directory of an earlier run with `--keep`, to use instead of writing the data again. */
   readonly reuse: string | undefined;
 }
 
-/** What one number of keys came to. */
+/** The results for one key count. */
 export interface ScalePoint {
   readonly keys: number;
-  /** `undefined`: an earlier run had. */
+  /** `undefined` if the data came from an earlier run. */
   readonly fillSeconds: number | undefined;
-  /** From the start of the process until it answers. */
+  /** The time from process start until the node responds. */
   readonly openSeconds: number;
-  /** Memory of its own (`server-process.ts`), once it answers. 0, as the next two: not known, for want of /proc. */
+  /** Anonymous memory after startup (see `server-process.ts`). This and the next two fields are 0 without /proc. */
   readonly ownBytesOpened: number;
-  /** The most after any of the loads. */
+  /** The maximum after any of the loads. */
   readonly ownBytes: number;
   readonly mappedBytes: number;
   readonly perSecond: Readonly<Record<string, number>>;
@@ -45,7 +45,7 @@ const pipelined = {
   arrivals: { kind: 'closed', inFlight: 256 },
 } as const;
 
-/** The loads of each point, by name. Uniform: the worst for every cache. */
+/** Keys are chosen uniformly, which is the worst case for every cache. */
 const loads: Readonly<Record<string, LoadSpec>> = {
   'unary get': { ...plainLoad, ...unary },
   'unary put': { ...plainLoad, ...unary, mix: update },
@@ -53,13 +53,13 @@ const loads: Readonly<Record<string, LoadSpec>> = {
   'pipelined put': { ...plainLoad, ...pipelined, mix: update },
 };
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runScale(session: Session, options: ScaleOptions): Promise<number> {
   const { keys, fewKeys, reuse } = options;
   for (const each of [fewKeys, keys]) {
     if (reuse === undefined || existsSync(join(reuse, nameOf(each)))) continue;
     throw new Error(
-      `${reuse} holds no data of ${each} keys: \`scale --keep\` makes them, and says where they are`,
+      `${reuse} has no data for ${each} keys; run \`scale --keep\` to create the data and print its location`,
     );
   }
   const points = [await measured(session, reuse, fewKeys), await measured(session, reuse, keys)];

@@ -1,6 +1,6 @@
 /**
- * `bench scan`: how fast the keys of a bucket are found, beside a plain walk over what a node has on its disk; pages of a group; and what
- * gets feel of a scan.
+ * `bench scan` compares scan throughput with direct iteration over a node's storage engine. It also measures pages of a key group,
+ * and the effect of a scan on gets.
  */
 
 import { join } from 'node:path';
@@ -26,11 +26,11 @@ export interface ScanOptions extends LoadTimes {
   readonly keys: number;
 }
 
-/** One way to find keys, in medians. */
+/** The median results for one kind of scan. */
 interface ScanFigures {
   readonly name: string;
   readonly keysPerSecond: number;
-  /** Of all servers together. */
+  /** Summed over all servers. */
   readonly cpuMicrosPerKey: number | undefined;
 }
 
@@ -40,7 +40,7 @@ const groupKeys = 1_000;
 const pageKeys = 100;
 const pages = 200;
 const emptyScans = 10;
-/** Of the peak of gets. */
+/** The fraction of peak get throughput. */
 const busyShare = 0.5;
 
 const scans = [
@@ -58,7 +58,7 @@ const gets: LoadSpec = {
   arrivals: { kind: 'closed', inFlight: 16 },
 };
 
-/** The exit code. Throws when an operation fails. */
+/** Returns the exit code. Throws if an operation fails. */
 export async function runScan(session: Session, options: ScanOptions): Promise<number> {
   const { rounds, keys } = options;
   const cluster = await session.kindred();
@@ -86,10 +86,10 @@ export async function runScan(session: Session, options: ScanOptions): Promise<n
   say(
     `\n${pageKeys} keys of a group at QUORUM: p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms (goal: p50 below 2 ms)`,
   );
-  say(`a prefix that no key has: ${emptyMs.toFixed(0)} ms (goal: below 150 ms)`);
+  say(`a prefix with no matches: ${emptyMs.toFixed(0)} ms (goal: below 150 ms)`);
   const { aloneP99Ms, besideP99Ms } = beside;
   say(
-    `gets at half of their peak: p99 ${aloneP99Ms.toFixed(2)} ms, beside a scan ${besideP99Ms.toFixed(2)} ms: ` +
+    `gets at half of their peak: p99 ${aloneP99Ms.toFixed(2)} ms, during a scan ${besideP99Ms.toFixed(2)} ms: ` +
       `${(besideP99Ms / aloneP99Ms).toFixed(2)} x (goal: at most 1.2 x)`,
   );
   await session.keepResults('scan', { options, scans: rows, page, emptyMs, beside });
@@ -102,7 +102,7 @@ async function measureScans(
   rounds: number,
 ): Promise<ScanFigures[]> {
   const measured = scans.map(({ name }) => ({ name, perSecond: [] as number[], cpu: [] as number[] }));
-  // The first round compiles what is hot.
+  // The first round is a JIT warm-up.
   for (let round = 0; round <= rounds; round++) {
     for (const [index, { name, content, level }] of scans.entries()) {
       const cpu = cpuMicros(cluster);
@@ -130,7 +130,7 @@ function request(content: Content, level: Level): ScanRequest {
   });
 }
 
-/** How many keys there were. */
+/** Returns the number of keys found. */
 async function scanAll(
   client: KeyValueServiceClient,
   wanted: ScanRequest,
@@ -139,15 +139,15 @@ async function scanAll(
   for await (const message of client.scan(wanted, signal === undefined ? {} : { signal })) {
     if (message.done) return message.progress?.rows ?? 0;
   }
-  throw new Error('a scan ended before it was done');
+  throw new Error('a scan ended prematurely');
 }
 
-/** NaN where there is no /proc. */
+/** Returns NaN if /proc is unavailable. */
 function cpuMicros(cluster: Cluster): number {
   return cluster.processes.reduce((sum, server) => sum + (server.cpuMicros() ?? Number.NaN), 0);
 }
 
-/** The first keys of a group, again and again, one page after the other. */
+/** Repeatedly reads the first page of a key group, one request at a time. */
 async function measurePages(client: KeyValueServiceClient): Promise<{ p50Ms: number; p99Ms: number }> {
   const value = { data: new Uint8Array(plainLoad.valueBytes) };
   for (let index = 0; index < groupKeys; index++) {
@@ -161,7 +161,7 @@ async function measurePages(client: KeyValueServiceClient): Promise<{ p50Ms: num
     let rows = 0;
     for await (const message of client.scan(page)) rows += message.rows.length;
     if (rows !== pageKeys) throw new Error(`a page had ${rows} keys`);
-    // The first half compiles what is hot.
+    // The first half is a JIT warm-up.
     if (index >= pages) times.push(performance.now() - started);
   }
   times.sort((a, b) => a - b);
@@ -182,7 +182,7 @@ async function measureEmpty(client: KeyValueServiceClient): Promise<number> {
   return median(times);
 }
 
-/** 99th percentiles of gets at half of their peak, alone and while a scan runs. */
+/** Measures the p99 of gets at half of their peak, with and without a concurrent scan. */
 async function measureGets(
   cluster: Cluster,
   client: KeyValueServiceClient,
@@ -212,7 +212,7 @@ async function scanUntil(client: KeyValueServiceClient, signal: AbortSignal): Pr
   }
 }
 
-/** What the engine alone takes to read all that the first node has of the keys. `undefined`: it keeps nothing on the disk. */
+/** Reads all of the first node's records directly from the engine. Returns `undefined` for the in-memory engine. */
 async function walk(session: Session, rounds: number): Promise<ScanFigures | undefined> {
   const { engine: kind, directory } = session;
   if (kind === 'memory') return undefined;

@@ -1,4 +1,4 @@
-/** `bench sizes`: which engine for which size of values. Puts and gets, unary, on nodes with each of the two, and on etcd. */
+/** `bench sizes` measures unary puts and gets for each value size, on both storage engines and on etcd. */
 
 import {
   conclude,
@@ -20,10 +20,10 @@ const operations = { put: { update: 1 }, get: { read: 1 } } as const;
 const connections = 12;
 const inFlight = 4;
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runSizes(session: Session, options: SizesOptions): Promise<number> {
   const results: LoadRowResult[] = [];
-  // One size after the other: what large values leave behind for compaction would slow the small ones.
+  // Go from small to large, because the compaction backlog from large values would slow down the small ones.
   for (const valueBytes of [...options.valueBytes].sort((a, b) => a - b)) {
     results.push(...(await interleaved(session, rowsOf(valueBytes), options)));
   }

@@ -1,6 +1,5 @@
 /**
- * `bench steady`: the p99 of Kindred and of etcd at the same number of operations a second, and that of Kindred while its nodes
- * repair and compact.
+ * `bench steady` compares the p99 of Kindred and etcd at the same rate, and measures Kindred's p99 during repair and compaction.
  */
 
 import { join } from 'node:path';
@@ -21,29 +20,29 @@ import {
 } from './latency.ts';
 import { type LoadFigures, type LoadSpec, load } from './load.ts';
 
-/** The p99 of busy nodes, in units of that of quiet ones. */
+/** The goal for the p99 with background work, as a multiple of the p99 without it. */
 const busyTimesMax = 3;
 
-/** One operation at one rate, on quiet nodes. */
+/** The results for one operation at one rate, without background work. */
 interface QuietRows {
   readonly spec: LoadSpec;
   readonly kindred: LoadRowResult;
   readonly etcd: LoadRowResult;
 }
 
-/** The exit code: 1 when an operation failed. Throws if etcd is not installed. */
+/** Returns exit code 1 if an operation failed. Throws if etcd is not installed. */
 export async function runSteady(session: Session, options: InterleavedOptions): Promise<number> {
   const etcd = await session.cluster('etcd');
-  if (etcd === undefined) throw new Error('this compares with etcd: install it (Debian: etcd-server)');
+  if (etcd === undefined) throw new Error('this benchmark requires etcd (Debian: apt install etcd-server)');
   const kindred = await session.kindred();
   const directory = join(session.directory, 'kindred');
   const putsPerSecond = await peakOf(kindred, unaryPut, options);
-  // All of these come first, because a compaction that a busy node begins would go on during them.
+  // Measure these first, because compactions from the busy phase would spill over into them.
   const quiet = [
     await measureQuiet([kindred, unaryPut], [etcd, etcdPut], options),
     await measureQuiet([kindred, unaryGet], [etcd, etcdGet], options),
   ];
-  // One long window, because the median of short ones would leave out those with a compaction.
+  // Use one long window, because the median of short windows would hide the ones with a compaction.
   const busyTimes = { ...options, windowMs: options.rounds * options.windowMs, putsPerSecond };
   const rows: LoadRowResult[] = [];
   const verdicts: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * What the Merkle trees cost: how fast they are read from the disk, and what keeping them takes of a put. One process, no network:
- * `npx node bench/commands/trees.ts`, with `--keys`, `--rounds`, `--engine` and `--directory`.
+ * Measures how fast Merkle trees are built from disk, and how much they add to the cost of a put, in one process without a network.
+ * Run `npx node bench/commands/trees.ts`. The options are `--keys`, `--rounds`, `--engine` and `--directory`.
  */
 
 import { rmSync } from 'node:fs';
@@ -44,7 +44,7 @@ const valueBytes = 100;
 const putKeys = 10_000;
 const putsInFlight = 256;
 const putWindowMs = 400;
-/** Enough for all keys. */
+/** Large enough to cache all keys. */
 const recordCacheBytes = 64 * 2 ** 20;
 const bucket: Bucket = {
   name: 'default',
@@ -64,11 +64,11 @@ const members = ['n1', 'n2', 'n3'].map((id) => ({ id: nodeId(id), zone: id, weig
 const placement = new Placement({ version: 1, members, replication: 3, partitions }, 3, hash64);
 const value = Buffer.alloc(valueBytes, 'v');
 
-/** A replica's store with its trees, and nothing else of a node. */
+/** A replica's store and Merkle trees, without the rest of a node. */
 interface Store {
   readonly engine: StorageEngine;
   readonly trees: ReplicaTrees;
-  /** With `kept` every write is told to the trees, else to nobody. */
+  /** If `kept` is true, every write updates the trees. */
   replica(kept: boolean): Replica;
 }
 
@@ -98,13 +98,13 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
       throttle: unthrottled,
       isAged: () => false,
       onRepaired: (partition) => {
-        throw new Error(`the trees of partition ${partition} were wrong`);
+        throw new Error(`the Merkle trees of partition ${partition} did not match the data`);
       },
       onError: (error) => {
         throw error;
       },
     },
-    // Neither stored nor read again while it is measured.
+    // Don't persist or rebuild the trees during the measurement.
     { partitions, rebuildEveryMs: 7 * 24 * 3_600_000, storeEveryMs: 24 * 3_600_000 },
   );
   await trees.open();
@@ -157,7 +157,7 @@ function keyOf(index: number): PlacedKey {
   return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket };
 }
 
-/** Records as puts leave them, without the time that puts take. */
+/** Writes the records that puts would produce, but faster. */
 async function fill(kind: EngineKind, path: string, keys: number): Promise<void> {
   const { engine } = await openStore(kind, path);
   for (let from = 0; from < keys; from += 1_000) {
@@ -181,7 +181,7 @@ interface Reading {
   readonly eventLoopDelayMsP99: number;
 }
 
-/** Opens the store and reads all trees. */
+/** Opens the store and builds all trees. */
 async function read(kind: EngineKind, path: string, keys: number): Promise<Reading> {
   const { engine, trees } = await openStore(kind, path);
   const delay = monitorEventLoopDelay({ resolution: 1 });
@@ -194,7 +194,7 @@ async function read(kind: EngineKind, path: string, keys: number): Promise<Readi
   const { user, system } = process.cpuUsage(cpu);
   delay.disable();
   const { keysRead } = trees.progress;
-  if (keysRead !== keys) throw new Error(`${keysRead} keys were read, and there are ${keys}`);
+  if (keysRead !== keys) throw new Error(`read ${keysRead} keys, expected ${keys}`);
   await engine.close();
   return {
     keysPerSecond: keys / seconds,
@@ -206,17 +206,17 @@ async function read(kind: EngineKind, path: string, keys: number): Promise<Readi
 interface Putting {
   readonly putsPerSecond: number;
   readonly cpuMicrosPerPut: number;
-  /** Of the one thread that runs JavaScript. */
+  /** The CPU time of the JavaScript thread only. */
   readonly threadMicrosPerPut: number;
 }
 
-/** Each replica has keys of its own, because it remembers what it has stored. */
+/** Each replica gets separate keys, because it caches the records that it has stored. */
 interface PutTarget {
   readonly replica: Replica;
   readonly firstKey: number;
 }
 
-/** Puts at random keys, each fsynced, as many at once as a busy node has. */
+/** Runs fsynced puts on random keys, at the concurrency of a busy node. */
 async function put({ replica, firstKey }: PutTarget, windowMs: number): Promise<Putting> {
   const options = { sync: true, forgetCorrupt: false };
   for (let wait = replica.prepare(); wait !== undefined; wait = replica.prepare()) await wait;
@@ -251,7 +251,7 @@ async function put({ replica, firstKey }: PutTarget, windowMs: number): Promise<
   };
 }
 
-/** What `changed` takes by itself, in microseconds of CPU. */
+/** Measures the CPU time of `changed` alone, in microseconds. */
 function changeMicros(trees: ReplicaTrees): number {
   const places = Array.from({ length: putKeys }, (_, index) => keyOf(index));
   const [before, after] = [Buffer.alloc(150, 'a'), Buffer.alloc(150, 'b')];
@@ -289,7 +289,7 @@ async function main(): Promise<void> {
     `${kind}, ${keys} keys of ${valueBytes} bytes read from the disk: ` +
       `${Math.round(of(readings, (row) => row.keysPerSecond))} keys/s, ` +
       `${of(readings, (row) => row.cpuMicrosPerKey).toFixed(1)} us CPU/key (all threads), ` +
-      `event loop late by ${of(readings, (row) => row.eventLoopDelayMsP99).toFixed(1)} ms (99th percentile)\n`,
+      `event-loop delay ${of(readings, (row) => row.eventLoopDelayMsP99).toFixed(1)} ms (99th percentile)\n`,
   );
 
   const store = await openStore(kind, join(directory, 'puts'));
@@ -301,7 +301,7 @@ async function main(): Promise<void> {
   for (const replica of Object.values(replicas)) await put(replica, putWindowMs);
   const results: Record<'without' | 'with', Putting[]> = { without: [], with: [] };
   for (let round = 0; round < rounds; round++) {
-    // In turn, and the order in turn: what the machine does meanwhile meets both.
+    // Alternate the order, so that other load on the machine affects both variants equally.
     const order = round % 2 === 0 ? (['without', 'with'] as const) : (['with', 'without'] as const);
     for (const which of order) results[which].push(await put(replicas[which], putWindowMs));
   }
@@ -314,7 +314,7 @@ async function main(): Promise<void> {
   process.stdout.write(
     `\n${plainTable(['puts of one replica', 'puts/s', 'CPU us/put', 'JavaScript us/put'], [row('without'), row('with')])}\n`,
   );
-  // Each round against its neighbour: a machine that others use changes from one second to the next.
+  // Compare adjacent rounds, because the speed of a shared machine changes from second to second.
   const share = (figure: (each: Putting) => number): string => {
     const ratio = median(
       results.with.map((each, round) => figure(each) / figure(results.without[round] as Putting)),
@@ -325,13 +325,13 @@ async function main(): Promise<void> {
     `\nwith trees, round by round: puts/s ${share((each) => each.putsPerSecond)}, ` +
       `CPU ${share((each) => each.cpuMicrosPerPut)}, JavaScript ${share((each) => each.threadMicrosPerPut)}\n`,
   );
-  // The round that others disturbed least: their work takes the caches, and so CPU too.
+  // Use the round with the least interference. Other processes evict CPU caches, which inflates CPU time.
   const least = (which: 'without' | 'with'): string =>
     Math.min(...results[which].map((each) => each.threadMicrosPerPut)).toFixed(1);
   process.stdout.write(
     `JavaScript us/put of the quietest round: ${least('without')} without, ${least('with')} with trees\n`,
   );
-  process.stdout.write(`\none change of the trees alone: ${change.toFixed(2)} us\n`);
+  process.stdout.write(`\none tree update alone: ${change.toFixed(2)} us\n`);
   await store.engine.close();
 }
 

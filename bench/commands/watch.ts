@@ -1,6 +1,6 @@
 /**
- * `bench watch`: what a put costs while clients follow changes, how soon they hear of one, and what clients occupy that stop reading. The nodes that
- * nobody watches are others than those that are watched, which keep their log of changes for some time.
+ * `bench watch` measures the cost of a put with active watches, the notification delay, and the memory used by clients that stop
+ * reading. The unwatched case uses a separate cluster, because a watched node keeps its change log for a while.
  */
 
 import { join } from 'node:path';
@@ -19,11 +19,11 @@ import { type LoadSpec, load, plainLoad, residentBytes } from './load.ts';
 
 interface WatchResults {
   readonly options: InterleavedOptions;
-  /** By who watches: CPU of all nodes for one put, in microseconds. */
+  /** The CPU time of all nodes per put, in microseconds, for each watch scenario. */
   readonly cpuMicros: Readonly<Record<string, number>>;
-  /** From the acknowledgement of a put to the message that tells of it, in milliseconds, in order. */
+  /** The sorted delays from a put's acknowledgment to its watch event, in milliseconds. */
   readonly toldAfterMs: readonly number[];
-  /** What one client that stops reading occupies in its node. */
+  /** The node memory used by each client that stops reading. */
   readonly stoppedBytes: number;
 }
 
@@ -43,7 +43,7 @@ const puts: LoadSpec = {
   mix: { shares: { update: 1 }, distribution: 'uniform' },
 };
 
-/** The exit code: 0; what the figures are worth stands in the table. */
+/** Always returns exit code 0. The table shows the outcome. */
 export async function runWatch(session: Session, options: InterleavedOptions): Promise<number> {
   const start = (name: string): Promise<Cluster> =>
     session.own(name, async () =>
@@ -67,7 +67,7 @@ export async function runWatch(session: Session, options: InterleavedOptions): P
     (share) => toldAfterMs[Math.floor(share * toldAfterMs.length)] ?? Number.NaN,
   );
   say(
-    `\ntold after the acknowledgement: p50 ${half?.toFixed(1)} ms, p99 ${most?.toFixed(1)} ms (goal: 50 ms)`,
+    `\ndelay from acknowledgment to watch event: p50 ${half?.toFixed(1)} ms, p99 ${most?.toFixed(1)} ms (goal: 50 ms)`,
   );
   say(
     `a client that stops reading: ${(stoppedBytes / 2 ** 20).toFixed(2)} MiB of resident memory, garbage included`,
@@ -76,14 +76,14 @@ export async function runWatch(session: Session, options: InterleavedOptions): P
   return 0;
 }
 
-/** In turn, so that whatever else the machine does is in all figures alike. */
+/** Interleaves the scenarios, so that other load on the machine affects them equally. */
 async function costs(
   unwatched: Cluster,
   watched: Cluster,
   { rounds, ...times }: InterleavedOptions,
 ): Promise<Readonly<Record<string, number>>> {
   const kinds = [
-    // Twice, so that both clusters do the same work, and the difference of the two says what a difference is worth.
+    // Run twice, so that both clusters do the same amount of work. The difference between the two runs shows the noise.
     { name: 'nobody watches', cluster: unwatched, target: undefined },
     { name: 'nobody watches, again', cluster: unwatched, target: undefined },
     { name: 'one other key is watched', cluster: watched, target: oneKey },
@@ -101,7 +101,7 @@ async function costs(
   return Object.fromEntries([...seen].map(([name, all]) => [name, median(all)]));
 }
 
-/** Puts through one node, and a watch through another one, while others write. */
+/** Measures the delay between puts on one node and a watch on another, under background write load. */
 async function delays(cluster: Cluster, times: InterleavedOptions): Promise<readonly number[]> {
   const heard = new Map<string, (atMs: number) => void>();
   const watch = await openWatch(cluster, allKeys, ({ changes }) => {
@@ -130,12 +130,12 @@ async function delays(cluster: Cluster, times: InterleavedOptions): Promise<read
   return delaysMs.sort((a, b) => a - b);
 }
 
-/** All through one node: what its memory grows by more than that of the others, which do the same work. */
+/** Connects all stalled readers to one node, and compares its memory growth with the other nodes, which do the same work. */
 async function stopped(cluster: Cluster, times: InterleavedOptions): Promise<number> {
   for (let round = 0; round < stoppedRounds; round++) await load(cluster, puts, times);
   const before = residentBytes(cluster);
   const client = clientOf(cluster, 0);
-  // Nobody listens to them, so they take nothing from the connection once their windows are full.
+  // Nothing consumes these streams, so they stop reading from the connection once their windows are full.
   const readers = Array.from({ length: stoppedReaders }, () => watchStream(client, allKeys));
   for (const reader of readers) reader.on('error', () => undefined);
   for (let round = 0; round < stoppedRounds; round++) await load(cluster, puts, times);
@@ -167,7 +167,7 @@ function watchStream(client: Client, target: WatchRequest['target']): ClientRead
   );
 }
 
-/** Resolves when the watch has begun, and all homes are settled. */
+/** Resolves when the watch is established on all replicas. */
 async function openWatch(
   cluster: Cluster,
   target: WatchRequest['target'],

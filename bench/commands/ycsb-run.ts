@@ -1,4 +1,4 @@
-/** `bench ycsb`: the workloads A, B, C, D and F, unary, on Kindred at QUORUM and on etcd with linearizable reads. */
+/** `bench ycsb` runs workloads A, B, C, D and F with unary calls, on Kindred at QUORUM and on etcd with linearizable reads. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
 import type { Session } from '../session.ts';
@@ -12,7 +12,7 @@ export interface YcsbOptions extends InterleavedOptions {
   readonly inFlight: number;
 }
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runYcsb(session: Session, options: YcsbOptions): Promise<number> {
   const { keys, valueBytes, connections, inFlight } = options;
   const rows = (Object.keys(ycsb) as YcsbName[]).flatMap((name) =>

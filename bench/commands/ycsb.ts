@@ -1,10 +1,10 @@
-/** The core workloads of YCSB (SoCC 2010, table 2), but E: neither system is asked for ranges here. */
+/** The core YCSB workloads (SoCC 2010, table 2), except for workload E, which needs range queries. */
 
 import type { Distribution } from '../load/key-chooser.ts';
 
 export type OperationKind = 'read' | 'update' | 'insert' | 'readModifyWrite';
 
-/** Shares of operations, which add up to 1, and how their keys are chosen. */
+/** The key distribution and the fraction of each operation. The fractions add up to 1. */
 export interface Mix {
   readonly shares: Readonly<Partial<Record<OperationKind, number>>>;
   readonly distribution: Distribution;
@@ -24,7 +24,7 @@ export const ycsb: Readonly<Record<YcsbName, YcsbWorkload>> = {
   F: { title: 'read-modify-write', shares: { read: 0.5, readModifyWrite: 0.5 }, distribution: 'zipfian' },
 };
 
-/** Draws kinds by their shares. */
+/** Returns a function that picks operation kinds according to the mix. */
 export function kindChooser(mix: Mix, random: () => number): () => OperationKind {
   const kinds = Object.entries(mix.shares) as [OperationKind, number][];
   const last = kinds.at(-1)?.[0] ?? 'read';

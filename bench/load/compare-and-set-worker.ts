@@ -1,6 +1,6 @@
 /**
- * Clients that replace a value only if nobody has written it since they looked, and try again until they succeed. A refusal says which revision
- * the key has, so no read is needed: in Kindred's answer, and in the failure branch of etcd's Txn.
+ * Clients that retry a compare-and-set until it succeeds. They never need a separate read, because Kindred's response and the
+ * failure branch of etcd's Txn both return the key's current revision.
  */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
@@ -13,11 +13,11 @@ import type { Worker } from './worker.ts';
 
 interface Attempt {
   readonly isApplied: boolean;
-  /** That the key has now. */
+  /** The key's current revision. */
   readonly revision: number;
 }
 
-/** How one system is asked. */
+/** One system's compare-and-set request and response format. */
 interface Swap {
   request(key: string, value: Uint8Array, revision: number): UnaryRequest;
   response(bytes: Uint8Array): Attempt;
@@ -68,7 +68,7 @@ function kindred(bucket: string): Swap {
   };
 }
 
-// Fields of etcdserverpb.TxnRequest, Compare and their answers, from etcd's rpc.proto and kv.proto.
+// Field numbers of etcdserverpb.TxnRequest, Compare and their responses, from etcd's rpc.proto and kv.proto.
 const txn = { compare: 1, success: 2, failure: 3 } as const;
 const compare = { target: 2, key: 3, modRevision: 6 } as const;
 const compareModRevision = 2;
@@ -93,13 +93,13 @@ const etcd: Swap = {
   },
   response(bytes) {
     const isApplied = numberAt(bytes, [responded.succeeded]) === 1;
-    // Of the whole store after a put, and of the key where it was read: ResponseOp.response_range.kvs.mod_revision.
+    // After a put, use the store's revision. After a read, use the key's: ResponseOp.response_range.kvs.mod_revision.
     const revision = numberAt(bytes, isApplied ? [responded.header, 3] : [responded.responses, 1, 2, 3]);
     return { isApplied, revision };
   },
 };
 
-/** The number at this path of fields. 0: there is none. */
+/** Returns the number at a path of field numbers, or 0 if it is absent. */
 function numberAt(bytes: Uint8Array, [field, ...rest]: readonly number[]): number {
   const reader = new BinaryReader(bytes);
   while (reader.pos < reader.len) {

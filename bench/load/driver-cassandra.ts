@@ -1,6 +1,6 @@
 /**
- * The load for Cassandra: a process with Cassandra's own driver, since our generator does not speak CQL. One process for all
- * loads: code that a JVM has not compiled yet is several times slower.
+ * Sends load through Cassandra's Java driver, because the built-in generator doesn't speak CQL. All loads share one process,
+ * because a cold JVM is several times slower.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -13,7 +13,7 @@ import type { ClusterDriver } from '../targets/cluster.ts';
 import type { Driver } from './driver.ts';
 import type { LoadJob, LoadSamples } from './load-job.ts';
 
-/** What the process tells of a load; times of this process's CPU are of the window. */
+/** The results that the process reports. Its CPU time covers only the window. */
 interface CassandraFigures {
   readonly operations: number;
   readonly p50Ms: number;
@@ -33,7 +33,7 @@ const levels: Readonly<Partial<Record<ConsistencyLevel, string>>> = {
   [ConsistencyLevel.CONSISTENCY_LEVEL_ALL]: 'ALL',
 };
 
-/** Resolves when all nodes are up and normal (UN) in the eyes of each, and the table is there. */
+/** Resolves when every node sees all nodes as up and normal (UN) and the table exists. */
 export async function startCassandraDriver(options: {
   readonly endpoints: readonly string[];
   readonly jmxPorts: readonly number[];
@@ -70,7 +70,7 @@ class LoadProcess implements ClusterDriver {
     child.once('error', () => {
       this.#ended = true;
     });
-    // What is written to a process that is gone: its last line says enough.
+    // Ignore failed writes to a process that has exited, because `line` reports the exit.
     child.stdin?.on('error', () => {});
     this.#lines = createInterface({ input: child.stdout as NodeJS.ReadableStream })[Symbol.asyncIterator]();
   }
@@ -92,10 +92,10 @@ class LoadProcess implements ClusterDriver {
     await exit;
   }
 
-  /** Its next line. Rejects when there is none: then it has said why on standard error. */
+  /** Returns the next line of output. Rejects if the process has exited, in which case the reason is on stderr. */
   async line(): Promise<string> {
     const { done, value } = await this.#lines.next();
-    if (done === true) throw new Error('the load process of Cassandra has ended');
+    if (done === true) throw new Error('the Cassandra load process has exited');
     return value;
   }
 
@@ -109,10 +109,10 @@ function openLine({ mix, readLevel, writeLevel, arrivals, connections, keys, val
   const { read = 0, update = 0 } = mix.shares;
   const isPut = arrivals.kind === 'each-once' || update === 1;
   if (arrivals.kind === 'open' || (!isPut && read !== 1) || mix.distribution !== 'uniform') {
-    throw new Error('the load of Cassandra is a closed loop of puts or of gets, uniform');
+    throw new Error('the Cassandra driver supports only a closed loop of puts or gets with uniform keys');
   }
   const level = levels[isPut ? writeLevel : readLevel];
-  if (level === undefined) throw new Error('the load of Cassandra is at ONE, QUORUM or ALL');
+  if (level === undefined) throw new Error('the Cassandra driver supports only the levels ONE, QUORUM and ALL');
   const inFlight = arrivals.inFlight * connections;
   return ['open', isPut ? 'put' : 'get', level, connections, inFlight, keys, valueBytes].join(' ');
 }
@@ -127,7 +127,7 @@ function samplesOf({ mix }: LoadJob, figures: CassandraFigures): LoadSamples {
     ...{ p50Ms, p90Ms, p99Ms, p999Ms, maxMs },
     byKind: { [kind]: { operations, p50Ms, p99Ms } },
     failuresByCode: failures,
-    // Of a closed loop, none.
+    // A closed loop never sheds operations.
     shed: 0,
     sendLagP99Ms: 0,
     generatorCpuMicros: operations === 0 ? 0 : cpuMicros / operations,

@@ -1,6 +1,6 @@
 /**
- * Entry of a driver process. Its parent sends the job, hears `ready`, sends `{ window }` (without one: each key once), and
- * hears what was seen; then the process ends. It ends when its parent does.
+ * The entry point of a driver process. The parent sends a job, waits for `ready`, sends `{ window }`, and receives the samples.
+ * Without a window, the driver writes each key once. It exits when it is done or when its parent exits.
  */
 
 import type { Window } from '../measurement.ts';
@@ -23,7 +23,7 @@ process.once('message', (job: LoadJob | UnaryJob) => {
       process.exitCode = 1;
     })
     .finally(() => {
-      // grpc-js channels would keep the process alive; what was sent to the parent leaves first.
+      // grpc-js channels would keep the process alive. Disconnecting first flushes the messages to the parent.
       if (process.connected) process.disconnect();
     });
 });

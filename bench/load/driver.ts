@@ -1,4 +1,4 @@
-/** Runs a client of our own in a process of its own, so that its thread is not the one that measures. */
+/** Runs a load generator in a separate process, so that it doesn't share a thread with the measuring code. */
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
@@ -9,17 +9,17 @@ import type { UnaryJob } from './unary-client.ts';
 
 const driverPath = join(import.meta.dirname, 'driver-process.ts');
 
-/** A process that is ready to send its load. Run it once. */
+/** A single-use process that is ready to send its load. */
 export interface Driver<Seen extends Samples> {
-  /** What the process saw. Without a window, each key once. */
+  /** Runs the load and returns its samples. Without a window, it writes each key once. */
   run(window: Window | undefined): Promise<Seen>;
 }
 
-/** Resolves when the process is ready. Rejects when it ended: then it has said why on standard error. */
+/** Resolves when the process is ready. Rejects if it exits, in which case the reason is on stderr. */
 export async function startDriver<Job extends LoadJob | UnaryJob>(
   job: Job,
 ): Promise<Driver<Job extends LoadJob ? LoadSamples : Samples>> {
-  // `advanced`: bytes stay bytes.
+  // `advanced` serialization preserves byte arrays.
   const child = fork(driverPath, {
     serialization: 'advanced',
     stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
@@ -40,7 +40,7 @@ export async function startDriver<Job extends LoadJob | UnaryJob>(
 function nextMessage(child: ChildProcess, job: LoadJob | UnaryJob): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const ended = (code: number | null, signal: string | null): void => {
-      reject(new Error(`the ${job.kind} driver ended with ${signal ?? `exit code ${code}`}`));
+      reject(new Error(`the ${job.kind} driver exited with ${signal ?? `exit code ${code}`}`));
     };
     child.once('exit', ended);
     child.once('error', reject);

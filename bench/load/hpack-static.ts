@@ -1,18 +1,17 @@
 /**
- * As much of HPACK (RFC 7541) as a load generator needs. Requests: the few fields of a gRPC call, each sent once and named by
- * its index afterwards, as real clients do. Answers: `grpc-status` in a header block, found by its bytes. That is enough
- * because the connection announces a dynamic table of 0 bytes, so that every answer spells the field out.
+ * The subset of HPACK (RFC 7541) that a load generator needs. Like a real client, it sends each request header once and then refers
+ * to it by index. In responses, it only searches for the bytes of `grpc-status`. That works because the connection advertises a
+ * dynamic table size of 0, so every response contains the literal field.
  */
 
-/** The header fields of one method, in order. */
 export type HeaderFields = readonly (readonly [name: string, value: string])[];
 
-/** Fields of the static table that are sent as one byte. */
+/** Complete fields in the static table, which are encoded as one byte. */
 const wholeStatic = new Map([
   [':method POST', 3],
   [':scheme http', 6],
 ]);
-/** Names of the static table. */
+/** Field names in the static table. */
 const nameStatic = new Map([
   [':authority', 1],
   [':path', 4],
@@ -20,15 +19,15 @@ const nameStatic = new Map([
 ]);
 const staticEntries = 61;
 
-/** The encoder of one connection. */
+/** The header encoder for one connection. */
 export class HeaderEncoder {
   readonly #insertedAt = new Map<string, number>();
   readonly #blocks = new Map<HeaderFields, { readonly inserted: number; readonly block: Buffer }>();
 
-  /** The block of `fields`, and from the second time on a few bytes. All must be sent, in the order of the calls. */
+  /** Encodes `fields`, in only a few bytes after the first call. Every returned block must be sent, in call order. */
   block(fields: HeaderFields): Buffer {
     const known = this.#blocks.get(fields);
-    // Every insertion moves the indexes of all fields.
+    // Every insertion shifts the indexes of all fields.
     if (known?.inserted === this.#insertedAt.size) return known.block;
     const before = this.#insertedAt.size;
     const block = Buffer.concat(fields.map(([name, value]) => this.#field(name, value)));
@@ -55,14 +54,14 @@ export class HeaderEncoder {
   }
 }
 
-/** A string without Huffman code, at most 126 bytes. */
+/** Encodes a string of at most 126 bytes without Huffman coding. */
 function literal(text: string): Buffer {
   const bytes = Buffer.from(text, 'latin1');
-  if (bytes.length > 126) throw new Error(`a header of ${bytes.length} bytes: at most 126 are supported`);
+  if (bytes.length > 126) throw new Error(`header is ${bytes.length} bytes long, but the limit is 126`);
   return Buffer.concat([Buffer.from([bytes.length]), bytes]);
 }
 
-/** The codes of the letters that are needed. */
+/** Huffman codes for only the characters that are needed. */
 const huffmanBits: Readonly<Record<string, string>> = {
   '-': '010110',
   '0': '00000',
@@ -86,10 +85,10 @@ const huffmanBits: Readonly<Record<string, string>> = {
 };
 
 const statusName = Buffer.from('grpc-status', 'latin1');
-/** `grpc-status` in the Huffman code of RFC 7541, appendix B: that is how most servers send it. */
+/** `grpc-status` in the Huffman code of RFC 7541, appendix B, which is how most servers send it. */
 const statusNameHuffman = huffman('grpc-status');
 
-/** The gRPC status code in the block of a trailer, or `undefined` when it holds none. */
+/** Returns the gRPC status code in a trailer block, or `undefined` if there is none. */
 export function grpcStatus(block: Buffer): number | undefined {
   for (const name of [statusNameHuffman, statusName]) {
     const at = block.indexOf(name);
@@ -110,7 +109,7 @@ function codeOfHuffman(value: Buffer): number | undefined {
 
 function huffman(text: string): Buffer {
   let bits = [...text].map((letter) => huffmanBits[letter]).join('');
-  // Padded with the beginning of the end mark: ones.
+  // Pad with ones, which are the prefix of the EOS symbol.
   bits = bits.padEnd(Math.ceil(bits.length / 8) * 8, '1');
   return Buffer.from(bits.match(/.{8}/g)?.map((byte) => Number.parseInt(byte, 2)) ?? []);
 }

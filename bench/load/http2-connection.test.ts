@@ -9,7 +9,7 @@ afterEach(() => {
   for (const server of servers.splice(0)) server.close();
 });
 
-/** A server whose streams are handled by `handle`, and a connection to it. */
+/** Starts a server that passes its streams to `handle`, and connects to it. */
 async function connected(
   handle: (stream: ServerHttp2Stream, path: string) => void,
   settings: { readonly initialWindowSize?: number } = {},
@@ -47,7 +47,7 @@ function call(connection: Http2Connection, path: HeaderFields, message: Buffer):
   });
 }
 
-/** Answers with what came, and with the status that the path names. */
+/** Echoes the request, and returns the status code given in the path. */
 function echo(stream: ServerHttp2Stream, path: string): void {
   const chunks: Buffer[] = [];
   stream.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -65,7 +65,7 @@ test.each(Array.from({ length: 17 }, (_, code) => code))('reads grpc-status %d',
   connection.close();
 });
 
-test('a server that decodes headers understands indexes that move as others are added', async () => {
+test('a server decodes headers whose indexes shift as new fields are added', async () => {
   const paths: string[] = [];
   const connection = await connected((stream, path) => {
     paths.push(path);
@@ -79,7 +79,7 @@ test('a server that decodes headers understands indexes that move as others are 
   connection.close();
 });
 
-test('sends no more than the windows of the server allow, and all in the end', async () => {
+test("respects the server's flow-control windows and eventually sends everything", async () => {
   const connection = await connected(echo, { initialWindowSize: 1_000 });
   const messages = [1, 2, 3].map((fill) => Buffer.alloc(200_000, fill));
   const responses = await Promise.all(messages.map((message) => call(connection, fields('/0'), message)));
@@ -89,7 +89,7 @@ test('sends no more than the windows of the server allow, and all in the end', a
   connection.close();
 });
 
-test('a status in the first headers, a reset and a lost connection are failures', async () => {
+test('reports a trailers-only status, a reset and a lost connection as failures', async () => {
   const connection = await connected((stream, path) => {
     if (path === '/only') stream.respond({ ':status': 200, 'grpc-status': '8' }, { endStream: true });
     else if (path === '/reset') stream.on('error', () => {}).close(7);

@@ -1,17 +1,19 @@
 /**
- * A gRPC connection that costs little: HTTP/2 frames (RFC 9113) written to a socket and read from it, without streams, events
- * or header objects. A call takes this client a few microseconds, node:http2 several times that, and the load generators
- * share the cores with the servers. Flow control is kept; what a benchmark does not need is missing: TLS, priorities, retries.
+ * A lightweight gRPC connection that reads and writes HTTP/2 frames (RFC 9113) directly on a socket. The load generators share
+ * cores with the servers, and a call costs a few microseconds here but several times that with node:http2. It implements flow
+ * control, but not TLS, priorities or retries.
  */
 
 import { connect, type Socket } from 'node:net';
 import { grpcStatus, HeaderEncoder, type HeaderFields } from './hpack-static.ts';
 
-/** Who waits for the answer of one stream. */
+/** Receives the response on one stream. */
 export interface StreamListener {
-  /** Some bytes of the answer: gRPC messages with their prefixes, cut anywhere. Valid until it returns. */
+  /** Receives an arbitrary chunk of length-prefixed gRPC messages. The chunk is valid only during the call. */
   data(chunk: Buffer): void;
-  /** The last call. `undefined`: the gRPC status is OK; else why not: `8`, `RST_STREAM 7`, `connection closed`. */
+  /**
+   * Called last. `failure` is `undefined` if the gRPC status is OK, or a reason such as `8`, `RST_STREAM 7` or `connection closed`.
+   */
   end(failure: string | undefined): void;
 }
 
@@ -33,13 +35,12 @@ const settingInitialWindowSize = 4;
 const headBytes = 9;
 const dataBytesMax = 16_384;
 const windowBytesMax = 2 ** 31 - 1;
-/** What is granted for answers is renewed when so much of it is used. */
+/** The receive window is replenished after this many bytes. */
 const renewBytes = 2 ** 29;
 const connectMsMax = 10_000;
 
 interface Stream {
   readonly listener: StreamListener;
-  /** What may still be sent on it. */
   sendWindow: number;
   received: number;
 }
@@ -51,7 +52,6 @@ interface Unsent {
   readonly end: boolean;
 }
 
-/** One connection to one server. */
 export class Http2Connection {
   readonly #socket: Socket;
   readonly #encoder = new HeaderEncoder();
@@ -82,7 +82,7 @@ export class Http2Connection {
     socket.write(windowUpdate(0, windowBytesMax - 65_535));
   }
 
-  /** Connects to `host:port`, and resolves when the server has said what it allows. */
+  /** Connects to `host:port`, and resolves when the server's SETTINGS frame arrives. */
   static async open(endpoint: string): Promise<Http2Connection> {
     const [host = '', port] = endpoint.split(':');
     const socket = connect(Number(port), host);
@@ -98,12 +98,12 @@ export class Http2Connection {
     return connection;
   }
 
-  /** How many more streams may be opened now. */
+  /** The number of additional streams that can be opened. */
   get free(): number {
     return this.#closed === undefined ? this.#streamsMax - this.#streams.size : 0;
   }
 
-  /** Opens a stream and sends `message`, which has its gRPC prefix. `end`: nothing else follows. */
+  /** Opens a stream and sends `message`, which must include its gRPC prefix. If `end` is true, half-closes the stream. */
   start(fields: HeaderFields, message: Buffer, end: boolean, listener: StreamListener): number {
     const id = this.#nextId;
     this.#nextId += 2;
@@ -116,7 +116,7 @@ export class Http2Connection {
       this.write(id, message, end);
       return id;
     }
-    // Nearly all calls: both frames in one piece.
+    // Fast path for almost all calls: write both frames into one buffer.
     const frames = Buffer.allocUnsafe(2 * headBytes + block.length + length);
     writeFrameHead(frames, 0, block.length, frameHeaders, flagEndHeaders, id);
     block.copy(frames, headBytes);
@@ -128,13 +128,12 @@ export class Http2Connection {
     return id;
   }
 
-  /** Sends more on a stream. */
   write(id: number, data: Buffer, end: boolean): void {
     this.#unsent.push({ id, data, offset: 0, end });
     if (this.#unsent.length === 1 || this.#sendWindow > 0) this.#pump();
   }
 
-  /** Reads no more: what the server sends stays in the sockets. */
+  /** Stops reading, so that the server's responses back up in the socket buffers. */
   stopReading(): void {
     this.#socket.pause();
   }
@@ -143,7 +142,7 @@ export class Http2Connection {
     this.#socket.destroy();
   }
 
-  /** Sends what the windows allow. */
+  /** Sends as much as the flow-control windows allow. */
   #pump(): void {
     let kept = 0;
     for (const unsent of this.#unsent) {
@@ -152,7 +151,7 @@ export class Http2Connection {
     this.#unsent.length = kept;
   }
 
-  /** True when nothing is left of it. */
+  /** Returns true if all of the data was sent. */
   #sendSome(unsent: Unsent): boolean {
     const stream = this.#streams.get(unsent.id);
     if (stream === undefined) return true;
@@ -171,7 +170,7 @@ export class Http2Connection {
     }
   }
 
-  /** What is sent in one turn of the event loop leaves in one system call. */
+  /** Batches all writes from one event-loop iteration into one system call. */
   #send(bytes: Buffer): void {
     if (!this.#corked) {
       this.#corked = true;
@@ -206,7 +205,7 @@ export class Http2Connection {
         this.#data(flags, id, payload);
         break;
       case frameHeaders:
-        if ((flags & flagEndHeaders) === 0) this.#fail('a header block in several frames');
+        if ((flags & flagEndHeaders) === 0) this.#fail('header block spans several frames');
         else if ((flags & flagEndStream) !== 0) this.#trailer(id, unpadded(flags, payload));
         break;
       case frameReset:
@@ -221,7 +220,7 @@ export class Http2Connection {
         }
         break;
       case frameGoAway:
-        // Streams that were begun are still answered; no others may be opened.
+        // Open streams still get responses, but no new streams are allowed.
         this.#streamsMax = 0;
         break;
       case frameWindowUpdate:

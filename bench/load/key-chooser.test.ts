@@ -12,14 +12,14 @@ function frequencies(next: () => number): Map<number, number> {
   return counts;
 }
 
-test('zipfian ranks have the probabilities that the law gives them', () => {
+test("zipfian ranks follow Zipf's law", () => {
   const count = 1_000;
   const zeta = Array.from({ length: count }, (_, i) => 1 / (i + 1) ** 0.99).reduce((a, b) => a + b);
   const seen = frequencies(zipfian(count, seededRandom(1)));
   for (const rank of [0, 1]) {
     expect(seen.get(rank)).toBeCloseTo(1 / (rank + 1) ** 0.99 / zeta, 2);
   }
-  // The generator is an approximation from the third rank on: sums are what counts.
+  // The generator is approximate from the third rank on, so compare sums.
   const firstTenth = [...seen]
     .filter(([rank]) => rank < count / 10)
     .reduce((sum, [, share]) => sum + share, 0);
@@ -28,7 +28,7 @@ test('zipfian ranks have the probabilities that the law gives them', () => {
   expect(Math.max(...seen.keys())).toBeLessThan(count);
 });
 
-test('zipfian keys: the hot ones lie apart, and every key exists', () => {
+test('zipfian hot keys are spread out, and every key is in range', () => {
   const seen = frequencies(keyChooser('zipfian', 1_000_003, seededRandom(2)).next);
   const hottest = [...seen].sort((a, b) => b[1] - a[1]).slice(0, 10);
   const keys = hottest.map(([key]) => key).sort((a, b) => a - b);
@@ -46,7 +46,7 @@ test.each([1, 2, 7, 1_000, 65_536, 100_003])('scattering %d ranks is a permutati
   expect(Math.max(...[...seen].slice(0, 1_000))).toBeLessThan(count);
 });
 
-test('latest: the newest key is the most frequent, also after keys were added', () => {
+test('the latest distribution favors the newest key, even after inserts', () => {
   const chooser = keyChooser('latest', 100, seededRandom(4));
   for (let added = 0; added < 50; added++) chooser.added();
   const seen = frequencies(chooser.next);

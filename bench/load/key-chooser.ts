@@ -1,24 +1,22 @@
 /**
- * Which key comes next: uniform, zipfian or latest, as YCSB chooses them (Cooper et al., "Benchmarking Cloud Serving Systems
- * with YCSB", SoCC 2010; the zipfian generator is that of Gray et al., "Quickly Generating Billion-Record Synthetic
- * Databases", SIGMOD 1994, section 3.2).
+ * YCSB's uniform, zipfian and latest key distributions (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", SoCC 2010).
+ * The zipfian generator is from Gray et al., "Quickly Generating Billion-Record Synthetic Databases", SIGMOD 1994, section 3.2.
  */
 
 export type Distribution = 'uniform' | 'zipfian' | 'latest';
 
-/** Draws numbers of keys. */
 export interface KeyChooser {
   next(): number;
-  /** A key was added: the next ones are chosen from one more. */
+  /** Extends the key range after an insert. */
   added(): void;
 }
 
-/** YCSB's constant: a hundredth of a million keys takes about two thirds of all operations. */
+/** YCSB's constant. With a million keys, 1% of the keys get about two thirds of the operations. */
 const theta = 0.99;
-/** Multiplier of a permutation of the keys: prime, so that hot keys lie apart from each other. */
+/** A prime multiplier that permutes the keys, so that hot keys are spread out. */
 const scatter = 2_654_435_761;
 
-/** Chooses from the keys 0 to `keys - 1`. `random` gives numbers from 0 to below 1. */
+/** Chooses keys from 0 to `keys - 1`. `random` must return numbers in [0, 1). */
 export function keyChooser(distribution: Distribution, keys: number, random: () => number): KeyChooser {
   let count = keys;
   const added = (): void => {
@@ -28,7 +26,7 @@ export function keyChooser(distribution: Distribution, keys: number, random: () 
     case 'uniform':
       return { next: () => Math.floor(random() * count), added };
     case 'zipfian': {
-      // Keys that are added are not hot: the ranks of the others stay.
+      // Inserted keys never become hot, so the existing ranks don't change.
       const rank = zipfian(keys, random);
       return { next: () => scattered(rank(), keys), added };
     }
@@ -39,7 +37,7 @@ export function keyChooser(distribution: Distribution, keys: number, random: () 
   }
 }
 
-/** Ranks from 0, the most frequent, to `count - 1`. */
+/** Generates ranks from 0 (the most frequent) to `count - 1`. */
 export function zipfian(count: number, random: () => number): () => number {
   const zetaN = zeta(count);
   const alpha = 1 / (1 - theta);
@@ -56,7 +54,7 @@ export function zipfian(count: number, random: () => number): () => number {
 
 const zetaTermsMax = 100_000;
 
-/** The sum of 1 / i^theta for i from 1 to `count`; beyond many terms by the Euler-Maclaurin formula, exact to ten digits. */
+/** Returns the sum of 1 / i^theta for i from 1 to `count`. Large counts use the Euler-Maclaurin formula, accurate to ten digits. */
 function zeta(count: number): number {
   const terms = Math.min(count, zetaTermsMax);
   let sum = 0;
@@ -68,15 +66,15 @@ function zeta(count: number): number {
   return sum;
 }
 
-/** A permutation of 0 to `count - 1`: `scatter` is a prime larger than any count, so it shares no factor with it. */
+/** Permutes 0 to `count - 1`. `scatter` is a prime larger than any count, so the two are coprime. */
 export function scattered(rank: number, count: number): number {
-  // In two halves: the product of both numbers may exceed 2^53.
+  // Multiply in two halves, because the product may exceed 2^53.
   const high = Math.floor(scatter / 65_536);
   const low = scatter % 65_536;
   return (((((rank * high) % count) * 65_536) % count) + ((rank * low) % count)) % count;
 }
 
-/** A small generator of chance that can be repeated: mulberry32. */
+/** Returns a seeded random number generator (mulberry32). */
 export function seededRandom(seed: number): () => number {
   let state = seed >>> 0;
   return () => {

@@ -1,6 +1,6 @@
 /**
- * A lane of unary calls that go to the leader, which saves a hop: of Kindred to the node that leads the key, as the client libraries do with
- * direct routing; of etcd to the member that leads all.
+ * A worker that saves a hop by sending unary calls directly to the leader. For Kindred, that is the key's leader, as with direct
+ * routing in the client libraries. For etcd, it is the Raft leader.
  */
 
 import { BinaryReader } from '@bufbuild/protobuf/wire';
@@ -14,15 +14,15 @@ import { grpcFrame } from './requests.ts';
 import { openUnaryWorker } from './unary-worker.ts';
 import type { Worker } from './worker.ts';
 
-/** Which of the endpoints leads a key. */
+/** Returns the index of the endpoint that leads a key. */
 export type LeaderOf = (key: number) => number;
 
-/** Asks the servers. */
+/** Queries the servers to find the leaders. */
 export async function leaderOf(job: LoadJob): Promise<LeaderOf> {
   return job.target === 'etcd' ? await leaderOfEtcd(job) : await leaderOfKindred(job);
 }
 
-/** With a connection to each endpoint. */
+/** Opens one connection to each endpoint. */
 export async function openLeaderWorker(job: LoadJob, leader: LeaderOf): Promise<Worker> {
   const workers = await Promise.all(job.endpoints.map((endpoint) => openUnaryWorker(endpoint, job)));
   return {
@@ -39,17 +39,17 @@ export async function openLeaderWorker(job: LoadJob, leader: LeaderOf): Promise<
   };
 }
 
-/** The first home of a key leads it, unless it has been away. */
+/** Assumes that each key's first replica is its leader, which is true unless that node has been down. */
 async function leaderOfKindred({ endpoints, bucket = '', valueBytes, keys }: LoadJob): Promise<LeaderOf> {
   const channel = createChannel(endpoints[0] as string);
   const placement = await createClient(TopologyServiceDefinition, channel).getPlacement({ bucket });
   channel.close();
   const table = await PlacementTable.of(placement);
-  if (table === undefined) throw new Error('the cluster places keys in an unknown way');
+  if (table === undefined) throw new Error('the cluster uses an unknown placement scheme');
   const leaders = Array.from({ length: keys }, (_, key) =>
     endpoints.indexOf(table.addresses(bucket, keyName(valueBytes, key))[0] as string),
   );
-  if (leaders.includes(-1)) throw new Error('a node has another address than the bench knows');
+  if (leaders.includes(-1)) throw new Error("a node's address does not match any benchmark endpoint");
   return (key) => leaders[key] as number;
 }
 
@@ -99,7 +99,7 @@ async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string
   return found;
 }
 
-/** `take` reads the field, or returns false. */
+/** Calls `take` for each field. It must read the field, or return false to skip it. */
 function readFields(bytes: Uint8Array, take: (field: number, reader: BinaryReader) => boolean): void {
   const reader = new BinaryReader(bytes);
   while (reader.pos < reader.len) {

@@ -5,8 +5,8 @@ import { plainLoad } from '../commands/load.ts';
 import { epochMs } from '../measurement.ts';
 import { prepareLoad } from './load-generator.ts';
 
-test('a stall of the server is in the latencies of all operations that were due meanwhile', async () => {
-  // Answers at once, but for one stall of 400 ms, in which it answers nothing.
+test('a server stall shows up in the latency of every operation scheduled during it', async () => {
+  // The server responds immediately, except during one 400 ms stall.
   const fromMs = epochMs() + 300;
   const stall = { fromMs: fromMs + 200, untilMs: fromMs + 600 };
   const server = createServer();
@@ -31,9 +31,9 @@ test('a stall of the server is in the latencies of all operations that were due 
   const { operations, failures, p50Ms, p99Ms, p90Ms } = await run({ fromMs, untilMs: fromMs + 1_000 });
   server.close();
   expect(failures).toBe(0);
-  // 500 on average; the spread of a Poisson process is about 22.
+  // The mean is 500, and the standard deviation of the Poisson process is about 22.
   expect(operations).toBeGreaterThan(350);
-  // 40 % were due in the stall: a closed loop would have one of them among hundreds.
+  // 40% of the operations were scheduled during the stall. A closed loop would have only one among hundreds.
   expect(p90Ms).toBeGreaterThan(200);
   expect(p99Ms).toBeGreaterThan(300);
   expect(p50Ms).toBeLessThan(p90Ms);

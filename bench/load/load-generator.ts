@@ -1,7 +1,6 @@
 /**
- * The load generator: draws operations, starts them when they are due, and records what came of them. With open arrivals a
- * latency counts from the time at which the operation was due, so that a stall of the server, or of this process, is in the
- * figures of all operations that it held up (no coordinated omission).
+ * The load generator. With open-loop arrivals, latency is measured from each operation's scheduled start. A stall in the server or
+ * in this process therefore counts against every operation that it delays, which avoids coordinated omission.
  */
 
 import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
@@ -17,15 +16,15 @@ import { openRedisWorker } from './redis-worker.ts';
 import { openUnaryWorker } from './unary-worker.ts';
 import type { Worker } from './worker.ts';
 
-/** Answers that come later than this after the end of the load count as failures. */
+/** Responses that arrive more than this long after the load ends count as failures. */
 const responseMsMax = 15_000;
-/** Operations that are due and wait for a connection; beyond it they are shed. */
+/** The limit on operations waiting for a connection. Further operations are shed. */
 const waitingMax = 500_000;
 const tickMs = 1;
 const restMs = 10;
 const seed = 20_071_014;
 
-/** Opens the connections, and returns what runs until the window has ended and all is answered. */
+/** Opens the connections. The returned function runs until the window has ended and all responses have arrived. */
 export async function prepareLoad(
   job: LoadJob,
 ): Promise<(window: Window | undefined) => Promise<LoadSamples>> {
@@ -61,7 +60,7 @@ export function openWorker(endpoint: string, job: LoadJob): Promise<Worker> {
     case 'bare':
       return openUnaryWorker(endpoint, job);
     case 'cassandra':
-      throw new Error('the load of Cassandra is sent by the driver of its cluster');
+      throw new Error("load for Cassandra must be sent by the cluster's own driver");
   }
 }
 
@@ -73,7 +72,7 @@ interface Due {
 
 interface Sent extends Due {
   readonly sentMs: number;
-  /** The place of its connection. */
+  /** The index of the operation's connection. */
   readonly worker: number;
 }
 
@@ -90,14 +89,14 @@ class LoadGenerator {
   readonly #sendLag = new LatencyHistogram();
   readonly #seconds: { latencies: LatencyHistogram; failures: number }[] = [];
   readonly #failures: Record<string, number> = {};
-  /** All in the window, when the slowest are wanted. */
+  /** Every request in the window, if the job reports the slowest ones. */
   readonly #each: SlowRequest[] = [];
   #operations = 0;
   #shed = 0;
   #inFlight = 0;
   #sending = true;
   #nextNewKey: number;
-  /** Inserts that were answered before one that was sent earlier. */
+  /** Inserts that completed before an earlier insert did. */
   readonly #insertedEarly = new Set<number>();
   #insertedUpTo: number;
   #nextWorker = 0;
@@ -148,7 +147,7 @@ class LoadGenerator {
     return this.#samples(cpu.user + cpu.system);
   }
 
-  /** Starts the operations of an open load as they become due: random, at the given rate. */
+  /** Starts open-loop operations at random times with the given average rate. */
   #arrive(perSecond: number): void {
     const gapMs = (1000 * this.#perCall) / perSecond;
     let dueMs = epochMs();
@@ -187,7 +186,7 @@ class LoadGenerator {
     return undefined;
   }
 
-  /** The next operation of a closed load on this lane. */
+  /** Starts the next closed-loop operation on this worker. */
   #again(worker: Worker): void {
     if (!this.#sending) return;
     if (this.#job.arrivals.kind === 'each-once') {
@@ -212,7 +211,7 @@ class LoadGenerator {
     worker.send(operation.kind, operation.key, (failure) => {
       this.#inFlight--;
       this.#responded(sent, failure);
-      // A node that refuses is not asked a million times; an open load does not care.
+      // After a failure, a closed loop backs off so that it doesn't flood the node. An open loop keeps its rate.
       if (failure === undefined || this.#job.arrivals.kind === 'open') this.#goOn(worker);
       else setTimeout(() => this.#goOn(worker), restMs);
     });
@@ -220,7 +219,7 @@ class LoadGenerator {
 
   #goOn(worker: Worker): void {
     if (this.#job.arrivals.kind !== 'open') {
-      // A connection that is gone would fail for ever.
+      // A closed connection would fail forever.
       if (worker.free > 0) this.#again(worker);
     } else {
       while (this.#waitingFrom < this.#waiting.length && worker.free > 0) {
@@ -234,7 +233,7 @@ class LoadGenerator {
     if (this.#inFlight === 0 && !this.#sending) this.#idle();
   }
 
-  /** A key may be read once it, and all before it, are there. */
+  /** A key becomes readable once it and all earlier keys have been inserted. */
   #inserted(key: number): void {
     this.#insertedEarly.add(key);
     while (this.#insertedEarly.delete(this.#insertedUpTo)) {
@@ -246,7 +245,7 @@ class LoadGenerator {
   #responded({ kind, key, dueMs, sentMs, worker }: Sent, failure: string | undefined): void {
     const nowMs = epochMs();
     const tookMs = nowMs - dueMs;
-    // Also one that failed, or nothing after it would ever be read: its readers fail too, and both are counted.
+    // Include failed inserts, or no later key would ever be read. Reads of that key also fail, and both failures are counted.
     if (kind === 'insert') this.#inserted(key);
     const second = this.#secondOf(nowMs);
     if (failure !== undefined) {
@@ -255,7 +254,7 @@ class LoadGenerator {
       return;
     }
     second?.latencies.add(tookMs);
-    // Of an open load, by when they were due: those that a stall held up until after the window belong to it.
+    // An open loop counts operations by scheduled start, which includes those that a stall delayed past the window.
     if (!this.#counts(this.#job.arrivals.kind === 'open' ? dueMs : nowMs)) return;
     this.#operations += this.#perCall;
     this.#all.add(tookMs);
@@ -328,7 +327,7 @@ class LoadGenerator {
   }
 }
 
-/** Calls back at that time; never for one that never comes. */
+/** Calls `then` at the given time, or never if the time is infinite. */
 function at(atMs: number, then: () => void): void {
   if (atMs !== Number.POSITIVE_INFINITY) setTimeout(then, Math.max(0, atMs - epochMs()));
 }

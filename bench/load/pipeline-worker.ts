@@ -1,6 +1,6 @@
 /**
- * A lane that is one Pipeline stream. What is sent in one turn of the event loop travels in one message; of a result only
- * id, status and length are read.
+ * A worker that uses one Pipeline stream. It batches the operations from one event-loop iteration into one message, and decodes
+ * only the ID, status and length of each result.
  */
 
 import { ItemStatus } from '../../src/gen/kindred/v1/types.ts';
@@ -33,7 +33,7 @@ const statusTag = (2 << 3) | 2;
 const prefixBytes = 5;
 const operationsPerMessageMax = 1_000;
 const messageBytesMax = 256 * 1024;
-/** What the generator keeps in flight is its business; this only bounds it. */
+/** Only an upper bound. The generator controls the actual concurrency. */
 const inFlightMax = 4_096;
 
 interface Pending {
@@ -163,7 +163,7 @@ class PipelineWorker implements Worker {
   #message(message: Buffer): void {
     let at = 0;
     while (at < message.length) {
-      if (message[at] !== resultsTag) throw new Error(`PipelineResponse with a field of tag ${message[at]}`);
+      if (message[at] !== resultsTag) throw new Error(`unexpected field tag ${message[at]} in PipelineResponse`);
       const [length, from] = varint(message, at + 1);
       at = from + length;
       this.#result(message, from, at);

@@ -1,4 +1,4 @@
-/** A lane to Redis: SET and GET in RESP, pipelined as Redis means it; answers come in the order of the commands. */
+/** A worker that pipelines Redis SET and GET commands over RESP. Responses arrive in command order. */
 
 import { connect, type Socket } from 'node:net';
 import type { LoadJob } from './load-job.ts';
@@ -38,7 +38,7 @@ export async function openRedisWorker(endpoint: string, job: LoadJob): Promise<W
 class RedisWorker implements Worker {
   readonly #socket: Socket;
   readonly #templates: { readonly read: RequestTemplate; readonly write: RequestTemplate };
-  /** A queue: answers take from `#first` on. */
+  /** A FIFO queue whose head is at `#first`. */
   #waiting: Done[] = [];
   #first = 0;
   #corked = false;

@@ -1,22 +1,21 @@
-/** A request that is encoded once, and of which only key and value differ from call to call: copied and patched. */
+/** A request that is encoded once. Each call copies the bytes and patches in its key and value. */
 
 import { randomBytes } from 'node:crypto';
 import type { UnaryRequest } from './requests.ts';
 
-/** All keys of a load are so long: `key-` and digits. */
+/** All keys have the same length: `key-` followed by digits. */
 const keyPrefix = 'key-';
 const keyDigits = 14;
-/** Keys of values of one size. Sizes have keys of their own, so that a read finds what its row says. */
+/** Each value size has its own key range, so a read always finds a value of the expected size. */
 const keysPerSize = 100_000_000;
-/** Stands for the key while the request is encoded. */
 export const keyPlaceholder: string = keyPrefix + '0'.repeat(keyDigits);
 const placeholderBytes = Buffer.from(keyPlaceholder);
-/** Values are cut from it, so that no two are alike and none costs chance. They do not compress. */
+/** Values are slices of an incompressible pool, so they differ without the cost of generating random data. */
 const poolBytes = 4 * 1024 * 1024;
 const pool = randomBytes(poolBytes);
 export const requestIdBytes = 16;
 
-/** Key number `key` of a load with values of that size. */
+/** Returns the name of key number `key` in the range for this value size. */
 export function keyName(valueBytes: number, key: number): string {
   return keyPrefix + String(valueBytes * keysPerSize + key).padStart(keyDigits, '0');
 }
@@ -29,10 +28,7 @@ export class RequestTemplate {
   readonly #valueBytes: number;
   readonly #firstKey: number;
 
-  /**
-   * `request` has `keyPlaceholder` as its key, and `value`, if it is given, as its value; `valueBytes` is the size of the
-   * values under its keys.
-   */
+  /** `request` must use `keyPlaceholder` as its key, and `value` (if given) as its value. `valueBytes` selects the key range. */
   constructor(
     request: UnaryRequest,
     { valueBytes, value }: { readonly valueBytes: number; readonly value?: Uint8Array },
@@ -49,7 +45,7 @@ export class RequestTemplate {
     return this.#message.length;
   }
 
-  /** Writes the message for key number `key`, with another value, into `target`. */
+  /** Writes the message for key number `key` into `target`, with a new value. */
   write(target: Buffer, at: number, key: number): void {
     this.#message.copy(target, at);
     if (this.#keyAt >= 0) {
@@ -62,7 +58,7 @@ export class RequestTemplate {
     if (this.#valueBytes > 0) {
       const from = Math.floor(Math.random() * (poolBytes - this.#valueBytes));
       pool.copy(target, at + this.#valueAt, from, from + this.#valueBytes);
-      // The pool has too few places for so many request ids.
+      // The pool has too few offsets to keep request IDs unique.
       if (this.#valueBytes === requestIdBytes) target.writeDoubleLE(Math.random(), at + this.#valueAt);
     }
   }

@@ -1,4 +1,4 @@
-/** The bytes that are sent: the same operation for Kindred and for etcd, as close as their interfaces allow. */
+/** Encodes equivalent requests for Kindred and etcd, as closely as their APIs allow. */
 
 import { randomBytes } from 'node:crypto';
 import { BinaryWriter } from '@bufbuild/protobuf/wire';
@@ -12,13 +12,12 @@ import {
   WriteOptions,
 } from '../../src/gen/kindred/v1/types.ts';
 
-/** One unary call: where to, and the encoded message. */
 export interface UnaryRequest {
   readonly path: string;
   readonly message: Uint8Array;
 }
 
-/** A value that does not compress, so that no engine can cheat. */
+/** Returns an incompressible value, so that no engine gains from compression. */
 export function randomValue(bytes: number): Uint8Array {
   return randomBytes(bytes);
 }
@@ -36,7 +35,7 @@ export function kindredPut(
 
 export const kindredPutPath = '/kindred.v1.KeyValueService/Put';
 
-/** Adds 1 to a counter. `requestId`: 16 bytes, others in each call; or none. */
+/** Encodes a counter increment of 1. `requestId` is either absent or 16 bytes that are unique to each call. */
 export function kindredIncrement(
   key: string,
   level: ConsistencyLevel,
@@ -57,7 +56,7 @@ export function kindredGet(key: string, level: ConsistencyLevel, bucket?: string
   return { path: '/kindred.v1.KeyValueService/Get', message: GetRequest.encode(message).finish() };
 }
 
-/** `durability`: equal to etcd's unless it is given. */
+/** `durability` defaults to the equivalent of etcd's. */
 export function kindredPutMessage(
   key: string,
   value: Uint8Array,
@@ -87,7 +86,7 @@ function keyOf(key: string, bucket = ''): Key {
   return Key.create({ bucket, key: new TextEncoder().encode(key) });
 }
 
-/** grpc.health.v1: both systems have it, and it does nothing but answer. */
+/** Encodes a grpc.health.v1 check, which is a no-op on both systems. */
 export function healthCheck(): UnaryRequest {
   return { path: '/grpc.health.v1.Health/Check', message: new Uint8Array() };
 }
@@ -108,7 +107,7 @@ export function etcdPut(key: string, value: Uint8Array): UnaryRequest {
   return { path: '/etcdserverpb.KV/Put', message: writer.finish() };
 }
 
-/** `serializable`: the member answers from what it holds, without asking the leader. */
+/** If `serializable` is true, the member responds from its local state without contacting the leader. */
 export function etcdGet(key: string, options: { readonly serializable: boolean }): UnaryRequest {
   const writer = new BinaryWriter();
   writer.tag(rangeKey, 2).string(key);
@@ -116,7 +115,7 @@ export function etcdGet(key: string, options: { readonly serializable: boolean }
   return { path: '/etcdserverpb.KV/Range', message: writer.finish() };
 }
 
-/** `request`, a put or a range, as one operation of a Txn: the body of a Txn is nothing but these. */
+/** Wraps a put or range request as one Txn operation. A Txn body is a concatenation of these. */
 export function etcdTxnOperation(request: UnaryRequest): UnaryRequest {
   const writer = new BinaryWriter();
   writer.tag(txnSuccess, 2).fork();

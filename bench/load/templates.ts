@@ -1,4 +1,4 @@
-/** The reads and writes of a load, for the system that they go to. */
+/** Builds the read and write templates for a load's target system. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { LoadJob } from './load-job.ts';
@@ -13,7 +13,7 @@ import {
   type UnaryRequest,
 } from './requests.ts';
 
-/** `wrap` may put the requests into others. */
+/** `wrap` can embed each request in an outer message. */
 export function templatesOf(
   job: LoadJob,
   wrap: (request: UnaryRequest) => UnaryRequest,

@@ -1,6 +1,6 @@
 /**
- * One gRPC call with bytes that are encoded already, through grpc-js: h2load counts HTTP 200s, and a failed gRPC call is one
- * too, so the same bytes are sent once by a client that reads the status.
+ * Sends one pre-encoded gRPC call through grpc-js. h2load counts every HTTP 200 as a success, even a failed gRPC call, so the
+ * benchmark first sends each request through this client to check its status.
  */
 
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
@@ -9,11 +9,11 @@ import type { UnaryRequest } from './requests.ts';
 const asItIs = (bytes: Buffer): Buffer => bytes;
 const timeoutMs = 10_000;
 
-/** Clients by endpoint. Close when done. */
+/** One client per endpoint. The caller must close it. */
 export class UnaryClients {
   readonly #clients = new Map<string, Client>();
 
-  /** The encoded answer. Rejects when the status is not OK. */
+  /** Returns the encoded response. Rejects if the status is not OK. */
   call(endpoint: string, { path, message }: UnaryRequest): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       this.#client(endpoint).makeUnaryRequest(
@@ -25,7 +25,7 @@ export class UnaryClients {
         (error: ServiceError | null, response?: Buffer) => {
           if (error === null && response !== undefined) resolve(response);
           else
-            reject(new Error(`${path} at ${endpoint}: ${error?.message ?? 'no answer'}`, { cause: error }));
+            reject(new Error(`${path} at ${endpoint}: ${error?.message ?? 'no response'}`, { cause: error }));
         },
       );
     });
@@ -42,7 +42,7 @@ export class UnaryClients {
       client = new Client(endpoint, credentials.createInsecure(), {
         'grpc.enable_channelz': 0,
         'grpc.enable_retries': 0,
-        // A connection for each client, as h2load has.
+        // Give each client its own connection, as h2load does.
         'grpc.use_local_subchannel_pool': 1,
       });
       this.#clients.set(endpoint, client);

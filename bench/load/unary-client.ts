@@ -1,6 +1,6 @@
 /**
- * The unary client where h2load is not installed, in a process of its own: the same lanes, through grpc-js. It is several
- * times as expensive as h2load, so a run with it compares systems with each other and with no other run.
+ * A grpc-js fallback for when h2load is not installed. It uses several times as much CPU as h2load, so its results are comparable
+ * only within one run.
  */
 
 import { Client, credentials } from '@grpc/grpc-js';
@@ -13,14 +13,14 @@ export interface UnaryJob {
     readonly path: string;
     readonly message: Uint8Array;
   }[];
-  /** Calls in flight on each lane. */
+  /** The number of calls in flight on each worker. */
   readonly streams: number;
 }
 
 const asItIs = (bytes: Buffer): Buffer => bytes;
 const timeoutMs = 10_000;
 
-/** Gets ready, and returns what runs until the window has ended and all is answered. */
+/** Prepares the clients. The returned function runs until the window has ended and all responses have arrived. */
 export function prepareUnary({ lanes: workers, streams }: UnaryJob): (window: Window) => Promise<Samples> {
   return async (window) => {
     const recorder = new Recorder(window);
@@ -37,7 +37,7 @@ async function runWorker(
   const client = new Client(endpoint, credentials.createInsecure(), {
     'grpc.enable_channelz': 0,
     'grpc.enable_retries': 0,
-    // A connection for each lane, as with h2load.
+    // Give each worker its own connection, as h2load does.
     'grpc.use_local_subchannel_pool': 1,
   });
   const body = Buffer.from(message.buffer, message.byteOffset, message.byteLength);

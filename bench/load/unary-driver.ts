@@ -1,9 +1,9 @@
 /**
- * Unary load by h2load, the same for every system: a process for each lane, each with one connection, one request body
- * (h2load sends one file, so one key a process) and some calls in flight on it.
+ * Sends unary load with h2load. Each worker is a process with one connection and one key, because h2load sends a single request
+ * body.
  *
- * h2load writes a line for each request: when it started and how long it took. These are read afterwards, and those that
- * ended within the window count; so every system is measured over exactly the time over which its CPU is.
+ * h2load logs the start time and duration of each request. Only requests that complete within the window count, so throughput and
+ * CPU time cover exactly the same period.
  */
 
 import { execFile } from 'node:child_process';
@@ -14,32 +14,31 @@ import { epochMs, Recorder, type Samples, type Window } from '../measurement.ts'
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import { grpcFrame, type UnaryRequest } from './requests.ts';
 
-/** One connection. */
 export interface Worker {
   readonly endpoint: string;
   readonly request: UnaryRequest;
-  /** Length of an encoded answer to this request that was OK: see `checkResponses`. */
+  /** The encoded length of a successful response to this request. See `checkResponses`. */
   readonly responseBytes: number;
 }
 
 export interface UnaryLoad {
   readonly lanes: readonly Worker[];
-  /** Calls in flight on each lane. */
+  /** The number of calls in flight on each worker. */
   readonly streams: number;
   readonly window: Window;
 }
 
-/** The machine was too busy to start the load before the window, or the servers were too busy to answer all calls. */
+/** The machine was too busy to start the load before the window, or the servers were too busy to respond to every call. */
 export class BusyError extends Error {}
 
 const run = promisify(execFile);
-/** After the window, so that h2load is still at work when it ends. */
+/** Extra run time, so that h2load is still running when the window ends. */
 const tailMs = 150;
 const logBytesMax = 64 * 1024 * 1024;
-/** Answers may be this much shorter than the one that was looked at: clocks and counters vary in length. */
+/** Responses can be this fraction of the sampled length, because clocks and counters vary in size. */
 const responseShareMin = 0.9;
 
-/** The version of h2load on the path, or `undefined` when there is none. */
+/** Returns the version of h2load on the PATH, or `undefined` if it is not installed. */
 export async function h2loadVersion(): Promise<string | undefined> {
   try {
     return /nghttp2\/(\S+)/.exec((await run('h2load', ['--version'])).stdout)?.[1] ?? 'of an unknown version';
@@ -48,7 +47,7 @@ export async function h2loadVersion(): Promise<string | undefined> {
   }
 }
 
-/** Runs the load until the window has ended. Files go to `directory`. Rejects with BusyError; then nothing runs any more. */
+/** Runs the load until the window ends, writing files to `directory`. If it rejects with BusyError, all processes have stopped. */
 export async function runH2load(load: UnaryLoad, options: { readonly directory: string }): Promise<Samples> {
   const recorder = new Recorder(load.window);
   const outcomes = await Promise.allSettled(
@@ -88,31 +87,31 @@ async function runWorker(
 }
 
 /**
- * A call that fails in gRPC is an HTTP 200 without a body: when the bodies together are as long as so many good answers,
- * the calls were OK. Throws when they were not.
+ * Throws if any calls failed. A failed gRPC call is an HTTP 200 with no body, so this compares the total size of the bodies with
+ * the size expected from successful responses.
  */
 function checkResponses(output: string, worker: Worker): void {
   const succeeded = Number(/status codes: (\d+) 2xx/.exec(output)?.[1]);
   const others = /status codes: \d+ 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx/.exec(output);
   const bytes = Number(/\((\d+)\) data/.exec(output)?.[1]);
   const where = `${worker.request.path} at ${worker.endpoint}`;
-  // The same call was answered just now.
-  if (succeeded === 0) throw new BusyError(`h2load had no answers from ${where} in time`);
+  // The same call succeeded a moment ago.
+  if (succeeded === 0) throw new BusyError(`h2load received no responses from ${where} in time`);
   if (Number.isNaN(succeeded) || Number.isNaN(bytes)) {
-    throw new Error(`h2load has not said what came from ${where}:\n${output}`);
+    throw new Error(`h2load did not report statistics for ${where}:\n${output}`);
   }
   if (others?.slice(1).some((count) => count !== '0')) {
-    throw new Error(`h2load: answers other than HTTP 200 from ${where}:\n${output}`);
+    throw new Error(`h2load received responses other than HTTP 200 from ${where}:\n${output}`);
   }
   const frameBytes = worker.responseBytes + 5;
   if (bytes < succeeded * frameBytes * responseShareMin) {
     throw new BusyError(
-      `h2load: ${succeeded} answers of ${where} have ${bytes} bytes; when all are OK each has about ${frameBytes}, so some were refused`,
+      `h2load received ${succeeded} responses from ${where} totaling ${bytes} bytes; a successful response has about ${frameBytes}, so some calls were rejected`,
     );
   }
 }
 
-/** Lines of `start in microseconds since 1970`, `HTTP status`, `microseconds taken`. */
+/** Parses h2load's log. Each line has the start time (Unix microseconds), the HTTP status and the duration (microseconds). */
 async function readLog(path: string, recorder: Recorder): Promise<void> {
   const file = await open(path);
   try {
@@ -122,7 +121,7 @@ async function readLog(path: string, recorder: Recorder): Promise<void> {
       const [startMicros, status, tookMicros] = line.split('\t').map(Number);
       if (startMicros === undefined || tookMicros === undefined || Number.isNaN(tookMicros)) continue;
       if (status === 200) recorder.succeeded((startMicros + tookMicros) / 1000, tookMicros / 1000);
-      // -1: cut off when h2load stopped, after the window.
+      // Status -1 means that h2load aborted the call when it stopped, after the window.
       else if (status !== -1) recorder.failed(`HTTP ${status}`);
     }
   } finally {

@@ -1,4 +1,4 @@
-/** A lane of unary gRPC calls, of Kindred or of etcd. */
+/** A worker that sends unary gRPC calls to Kindred or etcd. */
 
 import type { OperationKind } from '../commands/ycsb.ts';
 import { noOpPath } from '../targets/no-op.ts';
@@ -14,13 +14,12 @@ const prefixBytes = 5;
 /** PutRequest.context. */
 const contextTag = (3 << 3) | 2;
 
-/** A call that can be made. */
 interface Method {
   readonly fields: HeaderFields;
   readonly template: RequestTemplate;
-  /** How often the template is repeated, with one key after the other. */
+  /** The number of times to repeat the template, with consecutive keys. */
   readonly times: number;
-  /** Of the answer, when all is well. */
+  /** The minimum size of a successful response. */
   readonly responseBytesMin: number;
 }
 
@@ -49,7 +48,7 @@ export async function openUnaryWorker(endpoint: string, job: LoadJob): Promise<W
       else {
         call(read, key, done, {
           answered: (response) => {
-            // etcd's put replaces whatever is there.
+            // etcd's put overwrites the value without a context.
             const then = job.target === 'kindred' ? { context: contextOf(response) } : {};
             call(write, key, done, then);
           },
@@ -61,7 +60,7 @@ export async function openUnaryWorker(endpoint: string, job: LoadJob): Promise<W
   };
 }
 
-/** Waits for one answer. The body is only kept when somebody wants it. */
+/** Collects one response, and keeps the body only if the caller needs it. */
 class UnaryResponse implements StreamListener {
   readonly #bytesMin: number;
   readonly #done: Done;
@@ -95,7 +94,7 @@ function messageOf({ template, times }: Method, key: number, keys: number, conte
   message[0] = 0;
   message.writeUInt32BE(length, 1);
   for (let index = 0; index < times; index++) {
-    // A Txn names no key twice, and none that is not there; a key alone may be a new one.
+    // A Txn uses distinct, existing keys. A single operation may use a new key.
     const each = times === 1 ? key : (key + index) % keys;
     template.write(message, prefixBytes + index * template.bytes, each);
   }

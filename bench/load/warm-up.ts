@@ -1,7 +1,6 @@
 /**
- * Runs Kindred until it gets no faster. V8 compiles a function after it was called often enough, so a node that was just
- * started takes half as much CPU again for an operation as one that has run for a minute, and a system written in Go or C takes
- * none: measured cold, the figures would say how long a node has run.
+ * Runs Kindred until it stops getting faster. Until V8 has compiled the hot code, a node uses about 50% more CPU per operation than
+ * it does after a minute. Systems written in Go or C have no such penalty, so cold results would mostly reflect uptime.
  */
 
 import { fill, type LoadFigures, type LoadSpec, load, plainLoad } from '../commands/load.ts';
@@ -24,12 +23,15 @@ const unary: LoadSpec = {
 };
 const times = { warmUpMs: 100, windowMs: 4_000 };
 const turnsMax = 12;
-/** A turn that takes less than this share of the best one before shows that V8 is still at work. */
+/** A round that costs less than this fraction of the best round so far means that V8 is still optimizing. */
 const cheaperShare = 0.95;
-/** Other work on the machine may hide one. */
+/** Other load on the machine can hide an improvement in a single round. */
 const turnsWithoutGain = 2;
 
-/** Resolves when the CPU time of an operation has stopped falling, after two minutes at most. Tells of each turn. `bucket`: a linearizable one, whose code is not that of the others. */
+/**
+ * Resolves when the CPU time per operation stops falling, or after two minutes. Reports each round to the callback. Pass a
+ * linearizable `bucket` to warm up that separate code path.
+ */
 export async function warmUp(
   cluster: Cluster,
   onTurn: (figures: LoadFigures) => void,
@@ -43,7 +45,7 @@ export async function warmUp(
     await load(cluster, { ...pipelined, ...where }, times);
     const figures = await load(cluster, { ...unary, ...where }, times);
     onTurn(figures);
-    // Without CPU times (not on Linux) what an operation takes says as much on a quiet machine.
+    // CPU time is available only on Linux. On an idle machine, elapsed time works just as well.
     const cost = figures.cpuMicros ?? 1_000_000 / figures.perSecond;
     without = cost < best * cheaperShare ? 0 : without + 1;
     best = Math.min(best, cost);

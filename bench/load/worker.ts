@@ -1,26 +1,26 @@
-/** A connection as a load generator sees it: operations go in, and each is answered once. */
+/** A load generator's view of a connection. Every operation completes exactly once. */
 
 import type { OperationKind } from '../commands/ycsb.ts';
 
-/** `failure`: a gRPC status code, or what else happened; `undefined` when all is well. */
+/** `failure` is a gRPC status code or another reason, or `undefined` on success. */
 export type Done = (failure: string | undefined) => void;
 
 export interface Worker {
-  /** How many more operations it takes now. */
+  /** The number of additional operations that the worker can accept. */
   readonly free: number;
-  /** Sends one operation on key number `key` (a Txn: on as many keys from that one on as it has). */
+  /** Sends one operation on key number `key`. A Txn uses consecutive keys starting there. */
   send(kind: OperationKind, key: number, done: Done): void;
-  /** Answers stay in the sockets from now on. */
+  /** Stops reading, so that responses back up in the socket buffers. */
   stopReading(): void;
   close(): void;
 }
 
-/** A read that found less than a value has failed, whatever its status says. */
+/** A read that returns no value counts as a failure, regardless of its status. */
 export const nothingFound = 'nothing found';
 
 const contextField = 3;
 
-/** The context in an encoded GetResponse: what a write needs that supersedes what was read. */
+/** Extracts the context from an encoded GetResponse. */
 export function contextOf(response: Buffer): Buffer {
   let at = 0;
   while (at < response.length) {
@@ -33,10 +33,10 @@ export function contextOf(response: Buffer): Buffer {
     if (tag >> 3 === contextField) return response.subarray(from, from + length);
     at = from + length;
   }
-  throw new Error('a GetResponse without a context');
+  throw new Error('GetResponse has no context');
 }
 
-/** A number of at most 32 bits, and where it ends. */
+/** Decodes a varint of at most 32 bits, and returns its value and end offset. */
 export function varint(bytes: Buffer, from: number): readonly [value: number, end: number] {
   let value = 0;
   let scale = 1;
@@ -49,14 +49,14 @@ export function varint(bytes: Buffer, from: number): readonly [value: number, en
   }
 }
 
-/** Bytes that `writeVarint` writes. */
+/** Returns the number of bytes that `writeVarint` writes. */
 export function varintBytes(value: number): number {
   let bytes = 1;
   for (let left = value; left >= 0x80; left = Math.floor(left / 128)) bytes++;
   return bytes;
 }
 
-/** Where it ends. */
+/** Returns the end offset. */
 export function writeVarint(into: Buffer, from: number, value: number): number {
   let at = from;
   let left = value;

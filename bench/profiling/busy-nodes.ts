@@ -1,4 +1,4 @@
-/** Gives the nodes of a cluster other work than clients: repairs on every node, and large writes that their storage has to compact. */
+/** Gives a cluster background work: repairs on every node, and large writes that cause compactions. */
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,14 +13,14 @@ import {
 import { UnaryClients } from '../load/unary-call.ts';
 import type { Cluster } from '../targets/cluster.ts';
 
-/** Several memtables a minute on every node. Larger values would lie in files of their own, which are not compacted. */
+/** Fills several memtables per minute on every node. Larger values would go into separate files, which are not compacted. */
 const largeBytes = 3_900;
-/** As a share of the small puts that the cluster can do: a part of the machine must stay free whatever it is. */
+/** The rate of large writes as a fraction of peak small-put throughput, so that any machine has capacity to spare. */
 const largeShare = 0.08;
 const streams = 3;
 const repairPauseMs = 200;
 
-/** Measures a load while the nodes have other work. `putsPerSecond`: the peak of puts. */
+/** Measures a load while the nodes have background work. `putsPerSecond` is the peak put throughput. */
 export async function loadBusyNodes(
   cluster: Cluster,
   spec: LoadSpec,
@@ -43,14 +43,14 @@ export async function loadBusyNodes(
   }
 }
 
-/** Keeps a repair running on every node: starts the next one when one has ended. Returns what ends that. */
+/** Runs repairs back to back on every node. Returns a function that stops them. */
 function keepRepairing(cluster: Cluster): () => Promise<void> {
   const clients = new UnaryClients();
   const message = StartRepairRequest.encode({ bucket: '', dryRun: false, bytesPerSecondMax: 0 }).finish();
   let isOver = false;
   const repairing = (async () => {
     while (!isOver) {
-      // One that runs already is refused: that is as good.
+      // A node rejects the request if a repair is already running, which is fine.
       await Promise.allSettled(
         cluster.endpoints.map((endpoint) =>
           clients.call(endpoint, { path: '/kindred.v1.OperationService/StartRepair', message }),
@@ -66,13 +66,13 @@ function keepRepairing(cluster: Cluster): () => Promise<void> {
   };
 }
 
-/** How many compactions LevelDB has written into its logs, on all nodes that keep their data below `directory`. */
+/** Counts the compactions in all LevelDB logs under `directory`. */
 export async function compactions(directory: string): Promise<number> {
   const texts = await Promise.all((await levelLogs(directory)).map((path) => readFile(path, 'utf8')));
   return texts.reduce((sum, text) => sum + (text.match(/Compacting \d+@\d+/g)?.length ?? 0), 0);
 }
 
-/** The paths of the text logs that LevelDB keeps below `directory`. */
+/** Returns the paths of LevelDB's text logs under `directory`. */
 export async function levelLogs(directory: string): Promise<readonly string[]> {
   const paths = await readdir(directory, { recursive: true });
   return paths.filter((path) => /(^|\/)LOG$/.test(path)).map((path) => join(directory, path));

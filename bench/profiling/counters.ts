@@ -1,7 +1,4 @@
-/**
- * `bench counters`: what an increment costs beside a put, and how many increments a second one counter takes, from one client and from a
- * hundred.
- */
+/** `bench counters` compares increments with puts, and measures the throughput of one counter with 1 and 100 clients. */
 
 import { type LoadSpec, plainLoad } from '../commands/load.ts';
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
@@ -11,15 +8,15 @@ const put = 'put';
 const increment = 'increment';
 const hotKey = 'one counter, 1 client';
 const hotKeyOfMany = 'one counter, 100 clients';
-/** Of the CPU of a put. */
+/** The goal for an increment's CPU time, as a multiple of a put's. */
 const costMax = 1.2;
 const perSecondMin = 10_000;
 
-/** A client has a connection to each node. Counters have names of their own: a key that was put takes no updates. */
+/** Each client connects to every node. Counters use separate keys, because a key written by a put rejects updates. */
 const counters = { valueBytes: 1, writes: 'increments' } as const;
 const hot = { ...counters, valueBytes: 2, keys: 1, writes: 'increments with request ids' } as const;
 
-/** The exit code: 1 when an operation failed. */
+/** Returns exit code 1 if an operation failed. */
 export async function runCounters(session: Session, options: InterleavedOptions): Promise<number> {
   const rows = [
     row(put, 12, 4, {}),

@@ -1,10 +1,10 @@
-/** What the servers of a cluster use while they are measured: the steadiest figure on a machine that is shared. */
+/** Samples the servers' CPU time, which is the most stable metric on a shared machine. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { epochMs, type Window } from '../measurement.ts';
 import type { Cluster } from '../targets/cluster.ts';
 
-/** CPU time used by each server within the window, in microseconds a second. */
+/** Returns each server's CPU time within the window, in microseconds per second. */
 export async function cpuPerSecond(cluster: Cluster, window: Window): Promise<number[] | undefined> {
   await sleep(Math.max(0, window.fromMs - epochMs()));
   const before = take(cluster);

@@ -1,6 +1,6 @@
 /**
- * Loaded into a node before its own code (`--import=bench/profiling/node-probe.ts?into=<file>`): writes down what the node spends its time on,
- * and puts a `NodeRecord` into that file when the process ends. The node itself does not know of it.
+ * Traces where a node spends its time, without any support from the node. Preload it with
+ * `--import=bench/profiling/node-probe.ts?into=<file>`. It writes a `NodeRecord` to that file when the process exits.
  */
 
 import { openSync, readSync, writeFileSync } from 'node:fs';
@@ -13,12 +13,12 @@ import { epochMs } from '../measurement.ts';
 import type { CpuProfile, LoopTurn, NodeRecord } from './node-record.ts';
 import type { NamedSpan, Span } from './slow-causes.ts';
 
-/** Shorter ones explain nothing. */
+/** Shorter events are not recorded. */
 const shortestMs = 1;
 const samplingMicros = 1_000;
 
 const intoPath = new URL(import.meta.url).searchParams.get('into');
-if (intoPath === null) throw new Error('node-probe.ts?into=<file>: where the record goes');
+if (intoPath === null) throw new Error('missing output file: use node-probe.ts?into=<file>');
 
 const turns: LoopTurn[] = [];
 const collections: Span[] = [];
@@ -46,7 +46,7 @@ process.once('exit', () => {
   writeFileSync(intoPath, JSON.stringify(record));
 });
 
-/** One immediate a turn. Nothing keeps the loop from waiting, because the immediate is not referenced. */
+/** Runs one immediate per event-loop iteration. The immediate is unreferenced, so the loop can still block. */
 function watchTurns(): void {
   const noCoreMs = coreWaits();
   const look = (): { atMs: number; idleMs: number; noCoreMs: number; cpuMs: number } => {
@@ -77,7 +77,7 @@ function watchTurns(): void {
   setImmediate(turn).unref();
 }
 
-/** How long the main thread has waited for a core since it began; always 0 where Linux does not say so. */
+/** Returns a function that reads the main thread's total run-queue wait time, or 0 if Linux doesn't report it. */
 function coreWaits(): () => number {
   let file: number;
   try {
@@ -107,7 +107,7 @@ function watchCommits(): void {
   let latest: Promise<void> | undefined;
   GroupCommit.prototype.write = function (...args) {
     const done = write.apply(this, args);
-    // All writes of a batch have one promise.
+    // All writes in a batch share one promise.
     if (done !== latest) {
       latest = done;
       const fromMs = epochMs();
@@ -147,7 +147,7 @@ function watchFailures(): void {
   };
 }
 
-/** Returns what ends it. */
+/** Starts the CPU profiler, and returns a function that stops it. */
 function profile(): () => CpuProfile {
   const session = new Session();
   session.connect();
@@ -156,12 +156,12 @@ function profile(): () => CpuProfile {
   session.post('Profiler.start');
   return () => {
     let made: CpuProfile | undefined;
-    // On the session's own thread it answers before `post` returns.
+    // On the session's own thread, the callback runs before `post` returns.
     session.post('Profiler.stop', (error, response) => {
       if (error !== null) throw error;
       made = response.profile as CpuProfile;
     });
-    if (made === undefined) throw new Error('V8 gave no profile');
+    if (made === undefined) throw new Error('V8 returned no profile');
     return made;
   };
 }

@@ -1,10 +1,8 @@
-/** What the records of a node are called. */
-
 import { expect, test } from 'vitest';
 import { type CpuProfile, historyOf, type NodeRecord, tableWrites } from './node-record.ts';
 
 const source = new URL('../../src/', import.meta.url).href;
-/** Functions and who calls them: every one is called by the one before it. */
+/** A call chain in which each function calls the next. */
 const functions = [
   ['(root)', ''],
   ['onData', `${source}http2/connection.ts`],
@@ -13,7 +11,7 @@ const functions = [
 ] as const;
 const [, onData, compare, idle] = [1, 2, 3, 4];
 
-/** A sample each millisecond, from 0 on. */
+/** Builds a trace with one sample per millisecond, starting at 0. */
 function record(samples: readonly (number | undefined)[], others: Partial<NodeRecord> = {}): NodeRecord {
   const profile: CpuProfile = {
     nodes: functions.map(([functionName, url], index) => ({
@@ -42,23 +40,23 @@ function record(samples: readonly (number | undefined)[], others: Partial<NodeRe
 const names = (from: NodeRecord): readonly string[] =>
   historyOf('n1', from, []).stalls.map(({ name }) => name);
 
-test('a function that was at work for most of a turn has blocked the event loop', () => {
+test('blames the function that ran for most of an event-loop iteration', () => {
   expect(names(record([onData, compare, compare, compare]))).toEqual([
     'event loop blocked by compare src/repair/compare.ts:10',
   ]);
 });
 
-test('many callees of what hands frames on are many frames', () => {
+test('blames the number of frames if a dispatcher has many short callees', () => {
   expect(names(record([onData, onData, onData, compare]))).toEqual(['other frames before it, in one turn']);
 });
 
-test('a collection of garbage is one, whatever it interrupted', () => {
+test('blames garbage collection regardless of what it interrupted', () => {
   expect(
     names(record([compare, compare, compare, compare], { collections: [{ fromMs: 1, untilMs: 4 }] })),
   ).toEqual(['garbage collection']);
 });
 
-test('a turn that waited in the middle is two stalls, and each computed its part', () => {
+test('splits an iteration that was idle in the middle into two stalls that share its CPU time', () => {
   const turn = { fromMs: 0, untilMs: 10, idleMs: 4, noCoreMs: 0, cpuMs: 3 };
   const samples = [compare, compare, compare, idle, idle, idle, idle, onData, onData, onData];
   const { stalls } = historyOf('n1', record(samples, { turns: [turn] }), []);
@@ -68,7 +66,7 @@ test('a turn that waited in the middle is two stalls, and each computed its part
   ]);
 });
 
-test('a write is told apart by whether LevelDB wrote tables meanwhile', () => {
+test('distinguishes writes that overlapped with LevelDB table writes', () => {
   const commits = [
     { fromMs: 0, untilMs: 10 },
     { fromMs: 20, untilMs: 30 },
@@ -80,7 +78,7 @@ test('a write is told apart by whether LevelDB wrote tables meanwhile', () => {
   ]);
 });
 
-test("LevelDB's log tells when tables were written", () => {
+test("parses table writes from LevelDB's log", () => {
   const log = [
     '2026/01/02-03:04:05.000006 7f01 Recovering log #3',
     '2026/01/02-03:04:05.100000 7f01 Level-0 table #5: started',

@@ -1,20 +1,20 @@
-/** What `node-probe.ts` writes down in a node, and how it becomes a history that has names for what took long. */
+/** The trace that `node-probe.ts` records, and its conversion into a history of named delays. */
 
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { NamedSpan, NodeHistory, Span, Stall } from './slow-causes.ts';
 
-/** A turn of the event loop. */
+/** One event-loop iteration. */
 export interface LoopTurn extends Span {
-  /** Of that, the loop waited for something to do. */
+  /** The time that the loop was idle. */
   readonly idleMs: number;
-  /** Of that, the thread could run, and no core was free. */
+  /** The time that the thread was runnable but had no core. */
   readonly noCoreMs: number;
-  /** What the thread computed. The rest it stood still: for a lock, or because the host of a virtual machine had no core for it. */
+  /** The thread's CPU time. For the remaining time, it was blocked on a lock or descheduled by the hypervisor. */
   readonly cpuMs: number;
 }
 
-/** As V8 writes it (`.cpuprofile`). Times are microseconds. */
+/** V8's `.cpuprofile` format. Times are in microseconds. */
 export interface CpuProfile {
   readonly nodes: readonly {
     readonly id: number;
@@ -27,30 +27,29 @@ export interface CpuProfile {
   readonly timeDeltas: readonly number[];
 }
 
-/** All that one node has recorded of itself. Times are milliseconds since 1970, but for the profile. */
+/** One node's trace. Times are Unix milliseconds, except in the profile. */
 export interface NodeRecord {
   readonly turns: readonly LoopTurn[];
   readonly collections: readonly Span[];
   readonly commits: readonly Span[];
   readonly calls: readonly NamedSpan[];
-  /** How many requests failed, by method, code and reason. */
+  /** Failure counts by method, code and reason. */
   readonly failures: Readonly<Record<string, number>>;
   readonly profile: CpuProfile;
-  /** Add it to a time of the profile, in milliseconds. */
+  /** The offset from profile time to Unix time, in milliseconds. */
   readonly profileEpochMs: number;
 }
 
-/** Shorter ones are no stall. */
 const stallMsMin = 2;
-/** What takes this share of a stall is its cause. */
+/** An activity that takes this fraction of a stall is considered its cause. */
 const mostOfIt = 0.5;
-/** Fewer tell by chance who was at work. */
+/** Fewer samples can't reliably identify a function. */
 const samplesMin = 3;
-/** They hand frames on: when none of their callees took most of a stall, there were many frames. */
+/** Frame dispatch code. If no single callee dominates a stall, the cause is the number of frames. */
 const plumbing = /^(src\/(http2|peer-link|grpc-server|env|main)\b|bench\/)/;
 const root = new URL('../..', import.meta.url);
 
-/** `tables`: when the storage engine of the node wrote tables (`tableWrites`). */
+/** `tables` lists the periods in which the node's storage engine wrote tables (see `tableWrites`). */
 export function historyOf(name: string, record: NodeRecord, tables: readonly Span[]): NodeHistory {
   const stacks = new Stacks(record);
   const stalls = record.turns
@@ -66,7 +65,7 @@ export function historyOf(name: string, record: NodeRecord, tables: readonly Spa
   return { name, stalls, commits, calls: record.calls };
 }
 
-/** The parts of a turn in which the loop did not wait. */
+/** Returns the parts of an iteration in which the loop was not idle. */
 function stallsOf(turn: LoopTurn, stacks: Stacks): readonly Omit<Stall, 'name'>[] {
   const busyMs = turn.untilMs - turn.fromMs - turn.idleMs;
   if (busyMs < stallMsMin) return [];
@@ -78,7 +77,7 @@ function stallsOf(turn: LoopTurn, stacks: Stacks): readonly Omit<Stall, 'name'>[
     cpuMs: ((untilMs - fromMs) * turn.cpuMs) / busyMs,
   });
   if (turn.idleMs < 1) return [part(turn.fromMs, turn.untilMs)];
-  // It waited in the middle: after timers, before what arrived.
+  // The loop was idle in the middle, between the timers and the I/O callbacks.
   const idle = stacks.idleIn(turn);
   return [
     part(turn.fromMs, idle[0] ?? turn.fromMs),
@@ -92,7 +91,7 @@ function stallName(stall: Span, collections: readonly Span[], stacks: Stacks): s
   return blocker === undefined ? 'other frames before it, in one turn' : `event loop blocked by ${blocker}`;
 }
 
-/** How long the spans cover a time, if they do not overlap each other. */
+/** Returns how much of a period is covered by `spans`, which must not overlap. */
 function sharedMs({ fromMs, untilMs }: Span, spans: readonly Span[]): number {
   let ms = 0;
   for (const span of spans) {
@@ -101,13 +100,13 @@ function sharedMs({ fromMs, untilMs }: Span, spans: readonly Span[]): number {
   return ms;
 }
 
-/** The samples of a profile by time. */
+/** A profile's samples, indexed by time. */
 class Stacks {
-  /** Milliseconds since 1970, ascending. */
+  /** Unix milliseconds, in ascending order. */
   readonly #atMs: readonly number[];
   readonly #samples: readonly number[];
   readonly #names = new Map<number, string>();
-  /** Of the project's own functions. */
+  /** The names of the project's own functions. */
   readonly #own = new Set<string>();
   readonly #parents = new Map<number, number>();
 
@@ -126,14 +125,14 @@ class Stacks {
     }
   }
 
-  /** When the loop was seen to wait. */
+  /** Returns the times of the idle samples. */
   idleIn(span: Span): readonly number[] {
     return this.#indexesIn(span)
       .filter((index) => this.#names.get(this.#samples[index] as number) === '(idle)')
       .map((index) => this.#atMs[index] as number);
   }
 
-  /** The innermost function of the project that was at work most of the time. `undefined`: many did a little each. */
+  /** Returns the innermost project function that ran for most of the span, or `undefined` if none dominates. */
   blockerIn(span: Span): string | undefined {
     const indexes = this.#indexesIn(span);
     if (indexes.length < samplesMin) return undefined;
@@ -155,7 +154,7 @@ class Stacks {
     return name === undefined || plumbing.test(name.slice(name.indexOf(' ') + 1)) ? undefined : name;
   }
 
-  /** Functions of the project that were at work, each once, with their distance from the root. */
+  /** Returns the distinct project functions on the stack, with their depths. */
   #stackOf(sample: number): ReadonlyMap<string, number> {
     const names: string[] = [];
     for (let id: number | undefined = sample; id !== undefined; id = this.#parents.get(id)) {
@@ -178,7 +177,7 @@ class Stacks {
     return indexes;
   }
 
-  /** The first sample that is not earlier. */
+  /** Returns the index of the first sample at or after `fromMs`. */
   #first(fromMs: number): number {
     let [low, high] = [0, this.#atMs.length];
     while (low < high) {
@@ -190,14 +189,14 @@ class Stacks {
   }
 }
 
-/** `function file:line` of the project's own; others have no file. */
+/** Returns `function file:line` for project code, and omits the file for other code. */
 function nameOf({ functionName, url, lineNumber }: CpuProfile['nodes'][number]['callFrame']): string {
   if (!url.startsWith(root.href) || url.includes('/node_modules/')) return functionName;
   const path = relative(fileURLToPath(root), fileURLToPath(url.split('?')[0] as string));
   return `${functionName || '(anonymous)'} ${path}:${lineNumber + 1}`;
 }
 
-/** When LevelDB wrote tables, by its own log: new ones, and those of compactions. */
+/** Parses LevelDB's log for the periods of memtable flushes and compactions. */
 export function tableWrites(log: string): readonly Span[] {
   const spans: Span[] = [];
   const begun = new Map<string, number>();

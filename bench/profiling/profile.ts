@@ -1,4 +1,4 @@
-/** `--profile`: one row, with the CPU profiler of Node on the first node, and where its time went. */
+/** Summarizes the CPU profile that `--profile` records on the first node. */
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
@@ -14,7 +14,7 @@ interface CpuProfile {
       readonly lineNumber: number;
     };
   }[];
-  /** Microseconds, as `timeDeltas`. */
+  /** In microseconds, like `timeDeltas`. */
   readonly endTime: number;
   readonly startTime: number;
   readonly samples: readonly number[];
@@ -25,11 +25,11 @@ const root = join(import.meta.dirname, '../..');
 const functionsShown = 40;
 const filesShown = 20;
 
-/** The path of the profile in `directory`, and the functions and files in which the time of its last `lastMs` went. */
+/** Lists the hottest functions and files in the last `lastMs` of the profile in `directory`, followed by the profile's path. */
 export async function profileText(directory: string, options: { readonly lastMs: number }): Promise<string> {
   const name = (await readdir(directory)).find((each) => each.endsWith('.cpuprofile'));
   if (name === undefined)
-    throw new Error(`${directory} holds no .cpuprofile: the node has not stopped cleanly`);
+    throw new Error(`no .cpuprofile in ${directory}; the node did not stop cleanly`);
   const path = join(directory, name);
   const profile = JSON.parse(await readFile(path, 'utf8')) as CpuProfile;
   const frames = new Map(profile.nodes.map((node) => [node.id, node.callFrame]));
@@ -42,7 +42,7 @@ export async function profileText(directory: string, options: { readonly lastMs:
     const frame = frames.get(id);
     const micros = profile.timeDeltas[index] ?? 0;
     atMicros += micros;
-    // Starting, and compiling all modules, is not the subject.
+    // Skip startup and module compilation.
     if (atMicros < fromMicros) continue;
     if (frame === undefined || frame.functionName === '(idle)') continue;
     busy += micros;

@@ -1,5 +1,3 @@
-/** Who is to blame for a slow request, by what the nodes recorded at that time. */
-
 import { expect, test } from 'vitest';
 import {
   causeOf,
@@ -31,7 +29,7 @@ const fsync = { name: 'fsync', fromMs: 0, untilMs: 90 };
 const call = { name: 'n2', fromMs: 5, untilMs: 95 };
 
 test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms: number]>([
-  ['nothing long', put, nodes({}), 'many short turns: other frames before it', 100],
+  ['no long event', put, nodes({}), 'many short turns: other frames before it', 100],
   [
     'the client sent it late',
     { ...put, sentMs: 60 },
@@ -39,50 +37,50 @@ test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms:
     'the load generator, or all its connections were busy',
     60,
   ],
-  ['the loop stood still', get, nodes({ stalls: [collection] }), 'garbage collection', 60],
+  ['the event loop stalled', get, nodes({ stalls: [collection] }), 'garbage collection', 60],
   [
-    'a stall before it and behind it',
+    'stalls before and after the request',
     get,
     nodes({ stalls: [stall('a', -50, 5), stall('b', 99, 300)] }),
     'many short turns: other frames before it',
     94,
   ],
-  ['the disk, for a write', put, nodes({ commits: [fsync] }), 'fsync', 90],
+  ['a write waited for the disk', put, nodes({ commits: [fsync] }), 'fsync', 90],
   [
-    'the disk does not hold up a read',
+    'the disk does not delay a read',
     get,
     nodes({ commits: [fsync] }),
     'many short turns: other frames before it',
     100,
   ],
   [
-    'the disk answered while the loop stood still',
+    'an fsync completed during a stall',
     put,
     nodes({ stalls: [collection], commits: [fsync] }),
     'garbage collection',
     60,
   ],
   [
-    'a peer that stood still',
+    'a peer stalled',
     get,
     nodes({ calls: [call] }, { stalls: [collection] }),
     'a peer: garbage collection',
     60,
   ],
-  ['the disk of a peer', put, nodes({ calls: [call] }, { commits: [fsync] }), 'a peer: fsync', 85],
+  ['a peer waited for its disk', put, nodes({ calls: [call] }, { commits: [fsync] }), 'a peer: fsync', 85],
   [
-    'a peer that was not asked',
+    'a stall on an uninvolved peer',
     get,
     nodes({}, { stalls: [collection] }),
     'many short turns: other frames before it',
     100,
   ],
-  ['other processes had the cores', get, nodes({ stalls: [stall('work', 0, 80, 20)] }), noCoreCause, 60],
+  ['other processes used all cores', get, nodes({ stalls: [stall('work', 0, 80, 20)] }), noCoreCause, 60],
 ])('%s', (_, request, histories, cause, ms) => {
   expect(causeOf(request, histories)).toEqual({ cause, ms });
 });
 
-test('each millisecond counts once, also where calls to two peers overlap', () => {
+test('counts each millisecond once, even if calls to two peers overlap', () => {
   const [first, second] = nodes({ calls: [call, { ...call, name: 'n3' }] }, { stalls: [collection] });
   const third = { ...quiet, name: 'n3', stalls: [stall('work', 10, 80)] };
   expect(causeOf(get, [first, second, third] as NodeHistory[])).toEqual({
@@ -91,14 +89,14 @@ test('each millisecond counts once, also where calls to two peers overlap', () =
   });
 });
 
-test('a machine without free cores can be left out of account, at peers, too', () => {
+test('can exclude CPU starvation as a cause, including on peers', () => {
   const history = nodes({ stalls: [stall('work', 0, 80, 20)] });
   expect(causeOf({ ...get, respondedMs: 85 }, history, noCoreCause)).toEqual({ cause: 'work', ms: 20 });
   const atPeer = nodes({ calls: [call] }, { stalls: [stall('work', 5, 95, 20)] });
   expect(causeOf(get, atPeer, noCoreCause).cause).toBe('a peer: work');
 });
 
-test('causes come with their share, the most frequent first, and the request that waited longest', () => {
+test('lists causes by frequency, with their share and their slowest request', () => {
   const histories = nodes({ stalls: [collection], commits: [fsync] });
   const worst = { ...get, dueMs: 5, sentMs: 5 };
   const short = { ...get, sentMs: 20, dueMs: 20, respondedMs: 30 };
@@ -108,7 +106,7 @@ test('causes come with their share, the most frequent first, and the request tha
   ]);
 });
 
-test('stalls are summed by name; the longest comes first', () => {
+test('sums stalls by name and lists the longest first', () => {
   const histories = nodes(
     { stalls: [stall('a', 0, 3), stall('b', 5, 15), stall('a', 500, 600)] },
     { stalls: [stall('a', 20, 24)] },

@@ -1,66 +1,64 @@
 /**
- * Says what the slowest requests waited for. It takes what the load generator saw and what the nodes recorded of themselves
- * (`node-probe.ts`), and joins them by time: each millisecond of a request counts for one cause, and the cause with the most is its cause.
+ * Finds what the slowest requests waited for, by joining the load generator's samples with the nodes' traces (`node-probe.ts`).
+ * Each millisecond of a request is attributed to one cause, and the cause with the most time wins.
  */
 
-/** Milliseconds since 1970. */
+/** A period in Unix milliseconds. */
 export interface Span {
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
-/** Something that took long, and what it was: `garbage collection`. */
+/** A slow event and its description, such as `garbage collection`. */
 export interface NamedSpan extends Span {
   readonly name: string;
 }
 
-/** A time in which an event loop was busy with one turn. */
+/** A period in which one event-loop iteration kept the thread busy. */
 export interface Stall extends NamedSpan {
-  /** Without the time in which the thread had no core: what it would take on a machine that is idle. */
+  /** The duration minus the time spent waiting for a core, as it would be on an idle machine. */
   readonly ownMs: number;
-  /** Of that, the thread computed. */
+  /** The part of `ownMs` that was CPU time. */
   readonly cpuMs: number;
 }
 
-/** What one node did. All lists ascend by `fromMs`. */
+/** One node's activity. All lists are sorted by `fromMs`. */
 export interface NodeHistory {
-  /** For people: `n1`. */
+  /** The display name, such as `n1`. */
   readonly name: string;
-  /** Times in which the event loop answered nobody. */
   readonly stalls: readonly Stall[];
-  /** Writes that waited for the storage engine, from the first of a batch until all of it was stored. */
+  /** Waits for the storage engine, from the first write in a batch until the batch was stored. */
   readonly commits: readonly NamedSpan[];
-  /** Calls to other nodes; `name` is that of the node. */
+  /** Calls to other nodes. `name` is the name of the peer. */
   readonly calls: readonly NamedSpan[];
 }
 
-/** A request as the client saw it. */
+/** A request as measured by the client. */
 export interface SlowRequest {
   readonly isWrite: boolean;
-  /** The place of the node in the cluster. */
+  /** The index of the node in the cluster. */
   readonly node: number;
   readonly dueMs: number;
   readonly sentMs: number;
   readonly respondedMs: number;
 }
 
-/** One line of the answer. */
 export interface CauseShare {
   readonly cause: string;
-  /** Of the requests: 0 to 1. */
+  /** The fraction of requests, from 0 to 1. */
   readonly share: number;
-  /** The most that one request waited for it. */
+  /** The longest time that any request waited for this cause. */
   readonly longestMs: number;
-  /** The request that did. */
+  /** The request with that longest wait. */
   readonly example: SlowRequest;
 }
 
 const clientCause = 'the load generator, or all its connections were busy';
-/** The machine is to blame, and not the node. */
+/** Caused by the machine, not by the node. */
 export const noCoreCause = 'no core was free for the node';
 const shortTurnsCause = 'many short turns: other frames before it';
 
-/** What one request waited for longest, and how long. `except`: a cause that does not count. */
+/** Returns the main cause of a request's delay and its duration. `except` names a cause to ignore. */
 export function causeOf(
   request: SlowRequest,
   nodes: readonly NodeHistory[],
@@ -88,7 +86,7 @@ export function causeOf(
   return { cause: longest?.[0] ?? shortTurnsCause, ms: longest?.[1] ?? 0 };
 }
 
-/** Counts what the asked peers did meanwhile. Returns the time in which no peer was asked, or none did anything long. */
+/** Attributes time to events on the peers that were called. Returns the periods that remain unexplained. */
 function atPeers(
   piece: Span,
   node: NodeHistory,
@@ -109,7 +107,7 @@ function atPeers(
   return rest;
 }
 
-/** The causes of all requests, the most frequent first. */
+/** Returns the causes of all requests, most frequent first. */
 export function causesOf(
   requests: readonly SlowRequest[],
   nodes: readonly NodeHistory[],
@@ -130,7 +128,7 @@ export function causesOf(
     .sort((a, b) => b.share - a.share);
 }
 
-/** Everything of one name that stalled an event loop. */
+/** The totals for all stalls with the same name. */
 export interface StallSum {
   readonly name: string;
   readonly times: number;
@@ -138,7 +136,7 @@ export interface StallSum {
   readonly longestCpuMs: number;
 }
 
-/** What kept the event loops busy within a time, by what the threads computed. What took longest at once comes first. */
+/** Sums the CPU time of the stalls in a period by name, sorted by the longest single stall. */
 export function stallsIn(span: Span, nodes: readonly NodeHistory[]): readonly StallSum[] {
   const sums = new Map<string, { times: number; cpuMs: number; longestCpuMs: number }>();
   for (const { name, cpuMs } of nodes.flatMap(({ stalls }) => overlapping(stalls, span))) {
@@ -151,7 +149,7 @@ export function stallsIn(span: Span, nodes: readonly NodeHistory[]): readonly St
   return [...sums].map(([name, sum]) => ({ name, ...sum })).sort((a, b) => b.longestCpuMs - a.longestCpuMs);
 }
 
-/** What a thread does is one cause of the time that it takes, and the lack of a core another. */
+/** Attributes a stall's running time to its activity, and its time waiting for a core to a separate cause. */
 function takeOutStalls(
   pieces: readonly Span[],
   stalls: readonly Stall[],
@@ -164,7 +162,7 @@ function takeOutStalls(
   });
 }
 
-/** Counts the parts of `pieces` that lie in `spans`, each part once, and returns the others. */
+/** Counts the parts of `pieces` that overlap `spans` once each, and returns the remaining parts. */
 function takeOut<Each extends NamedSpan>(
   pieces: readonly Span[],
   spans: readonly Each[],
@@ -181,7 +179,7 @@ function takeOut<Each extends NamedSpan>(
   return rest;
 }
 
-/** What lies before a span, in it, and after it. */
+/** Splits a period into the parts before, inside and after a span. */
 function split(
   pieces: readonly Span[],
   { fromMs, untilMs }: Span,

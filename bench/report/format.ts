@@ -1,5 +1,3 @@
-/** How the benchmarks print their figures. */
-
 import type { Medians } from './median.ts';
 
 /** Rounds a number and groups its digits, as in `12,345`. */

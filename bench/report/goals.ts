@@ -1,4 +1,4 @@
-/** What is to be reached, and what the newest results say of it. */
+/** Checks the latest results against the performance goals. */
 
 import type { LatencySeries } from '../commands/latency.ts';
 import type { LoadRowResult } from '../interleaved.ts';
@@ -7,12 +7,11 @@ import type { ReportResults } from './report-text.ts';
 
 export interface GoalRow {
   readonly goal: string;
-  /** Figures in words; `undefined`: not measured. */
+  /** The formatted result, or `undefined` if it was not measured. */
   readonly measured: string | undefined;
   readonly reached: boolean | undefined;
 }
 
-/** One row for each goal. */
 export function goalRows(results: ReportResults): readonly GoalRow[] {
   return [
     ...peerGoals(results),
@@ -29,7 +28,7 @@ interface Exchange {
   readonly goal: string;
   readonly own: number | undefined;
   readonly other: number | undefined;
-  /** What `own` is to be, in units of `other`. */
+  /** The bounds on the ratio of `own` to `other`. */
   readonly least?: number;
   readonly most?: number;
 }
@@ -40,7 +39,7 @@ function exchange({ goal, own, other, least = 0, most = Number.POSITIVE_INFINITY
   return { goal, measured: `${times.toFixed(2)} x`, reached: times >= least && times <= most };
 }
 
-/** Of the rows of one run. */
+/** Returns a lookup function for the medians of one run's rows. */
 function medians(
   results: { readonly rows: readonly LoadRowResult[] } | undefined,
 ): (system: string, name: string) => Median | undefined {
@@ -116,7 +115,7 @@ function latencyGoals({ latency }: ReportResults): GoalRow[] {
   });
 }
 
-/** The point of half of the peak. */
+/** Returns the point at half of peak throughput. */
 function halfOf({ points }: LatencySeries): LatencySeries['points'][number] | undefined {
   return points.find(({ share }) => share === 0.5);
 }

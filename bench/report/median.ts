@@ -1,9 +1,9 @@
-/** Medians of rounds: one slow round says more about the machine than about the system. */
+/** The benchmarks report medians, because one slow round usually reflects the machine and not the system under test. */
 
 import type { LoadFigures } from '../commands/load.ts';
 import type { Measurement } from '../measurement.ts';
 
-/** The middle value, or the mean of the two in the middle; NaN without any. */
+/** Returns the median, or NaN if there are no values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = Math.floor(sorted.length / 2);
@@ -18,7 +18,7 @@ export interface Medians {
   readonly p99Ms: number;
   readonly p999Ms: number;
   readonly cpuMicros: number | undefined;
-  /** Of the first server alone. */
+  /** The CPU time of the first server only. */
   readonly cpuMicrosFirst: number | undefined;
   readonly failures: number;
 }

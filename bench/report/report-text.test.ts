@@ -45,7 +45,7 @@ function point(share: number, perSecond: number, p99Ms: number) {
   };
 }
 
-test('without results every goal is there, and none is reached', () => {
+test('lists every goal as not reached when there are no results', () => {
   const goals = goalRows(nothing);
   expect(goals.length).toBeGreaterThan(10);
   for (const { measured, reached } of goals) {
@@ -56,7 +56,7 @@ test('without results every goal is there, and none is reached', () => {
   expect(plotsOf(nothing)).toEqual([]);
 });
 
-test('a goal is judged by its own figures', () => {
+test('checks each goal against its own results', () => {
   const figures = {
     ...{ p50Ms: 1, p99Ms: 1, p999Ms: 1, cpuMicrosFirst: undefined, generatorCpuMicros: 1, rounds: [] },
     ...{ failures: 0, failuresByCode: {}, shed: 0, sendLagP99Ms: 0 },
@@ -89,7 +89,7 @@ test('a goal is judged by its own figures', () => {
   expect(reached('bare quorum store')).toBe(true);
 });
 
-test('curves become plots, one line for each system and operation', () => {
+test('plots one curve for each system and operation', () => {
   const series = (system: 'kindred' | 'etcd', name: string) => ({
     system,
     name,

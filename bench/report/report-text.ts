@@ -1,4 +1,4 @@
-/** The results of all commands as a document: tables in Markdown, and plots. */
+/** Renders the results of all commands as Markdown tables and plots. */
 
 import { linearAxis, linePlot, logAxis, type PlotSeries, plotColors } from '../../tools/line-plot.ts';
 import type { KeptRow } from '../commands/compare.ts';
@@ -13,7 +13,7 @@ import { figureCells, whole } from './format.ts';
 import { goalRows } from './goals.ts';
 import { columnTable } from './table.ts';
 
-/** The newest of every kind; those that were never measured are missing. */
+/** The latest results of each kind, if any. */
 export interface ReportResults {
   readonly compare: (ResultHead & { readonly rows: readonly KeptRow[] }) | undefined;
   readonly peers: (ResultHead & { readonly rows: readonly LoadRowResult[] }) | undefined;
@@ -45,7 +45,7 @@ export interface ReportPlot {
   readonly svg: string;
 }
 
-/** The body of the report. `longTables` renders the tables that are too long for it. */
+/** Renders the body of the report. `longTables` renders the tables that are too long for it. */
 export function reportText(
   results: ReportResults,
   plots: readonly { readonly title: string; readonly path: string }[],
@@ -96,7 +96,7 @@ export function reportText(
   return `${parts.filter((part) => part !== undefined).join('\n\n')}\n`;
 }
 
-/** The page of tables that are too long for the document. */
+/** Renders the page of long tables. */
 export function longTables({ latency, sizes, matrix }: ReportResults): string {
   const parts: string[] = [
     '# All figures',
@@ -114,7 +114,7 @@ export function longTables({ latency, sizes, matrix }: ReportResults): string {
   return `${parts.join('\n\n')}\n`;
 }
 
-/** Throughput against latency, unary and pipelined, and throughput against keys. */
+/** Plots latency against throughput (unary and pipelined), and throughput against key count. */
 export function plotsOf({ latency, matrix }: ReportResults): readonly ReportPlot[] {
   const plots: ReportPlot[] = [];
   for (const [file, title, pipelined] of [
@@ -158,7 +158,7 @@ export function plotsOf({ latency, matrix }: ReportResults): readonly ReportPlot
 function keysPlot(rows: readonly MatrixResult[]): ReportPlot {
   const title = 'Throughput against the number of keys, 100 bytes';
   const names = [...new Set(rows.map(({ name }) => name.slice(0, name.lastIndexOf(','))))];
-  // "put QUORUM, 1,000,000 keys": numbers have commas too.
+  // The key count contains commas too, as in "put QUORUM, 1,000,000 keys".
   const short = [...new Set(names.map((name) => name.replace(/, [\d,]*$/, '')))];
   return {
     file: 'keys.svg',
@@ -189,7 +189,7 @@ function colorOf(index: number): string {
   return plotColors[index % plotColors.length] as string;
 }
 
-/** Which machine, which commits, which versions. */
+/** Describes the machine, the commits and the software versions. */
 function headText(results: readonly (ResultHead | undefined)[]): string {
   const known = results.filter((each) => each !== undefined);
   const newest = [...known].sort((a, b) => (a.at < b.at ? 1 : -1))[0];
@@ -203,7 +203,7 @@ function headText(results: readonly (ResultHead | undefined)[]): string {
   ].join('\n');
 }
 
-/** The rows of `bench compare` name their size, mostly this one. */
+/** The most common size suffix in the row names of `bench compare`. */
 const usualSize = ' 100 B';
 const valuesText = `Values of${usualSize}.`;
 
@@ -230,12 +230,12 @@ function compareTable(rows: readonly KeptRow[]): string {
   );
 }
 
-/** The two cells that name a row: its group, and which one it is in the group. */
+/** Returns a row's two label cells: its group and its name within the group. */
 type RowNames = (row: LoadRowResult) => readonly [string, string];
 
 const bySystem: RowNames = ({ system, name }) => [systemNames[system], name];
 const byName: RowNames = ({ system, name }) => [name, systemNames[system].replace('Kindred, ', '')];
-/** "put ONE BUFFERED 10 KiB" and "put QUORUM, 10,000 keys": the size or the number of keys comes last. */
+/** Groups by the trailing size or key count, as in "put ONE BUFFERED 10 KiB" or "put QUORUM, 10,000 keys". */
 const byAmount: RowNames = ({ name }) => {
   const [, operation, amount] = /^(.+?),? ([\d,]+ \w+)$/.exec(name) ?? ['', name, ''];
   return [amount as string, operation as string];
@@ -289,7 +289,7 @@ function latencyTable({
   );
 }
 
-/** A table of named groups whose last column counts failures, if there are any. Latencies and rates are those of what was answered well. */
+/** Renders a grouped table, with a failure column if anything failed. Latencies and rates cover only successful operations. */
 function withFailures(
   head: readonly string[],
   rows: readonly (readonly string[])[],
@@ -306,23 +306,23 @@ function withFailures(
   );
 }
 
-/** Names each group in its first row only. */
+/** Shows each group's name only in its first row. */
 function namedOnce(rows: readonly (readonly string[])[]): readonly (readonly string[])[] {
   return rows.map((row, index) => (row[0] === rows[index - 1]?.[0] ? ['', ...row.slice(1)] : row));
 }
 
-/** The goals: sentences, so the page shows them in a table that wraps. */
+/** Renders a Markdown table, which lets long cells such as the goals wrap. */
 function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = head.map((_, index) => (index < 2 ? '---' : '---:'));
   return [head, line, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
-/** Figures as text in columns: two of text, and the others to the right. */
+/** Renders a fixed-width table with two text columns followed by right-aligned numbers. */
 function alignedTable(head: readonly string[], rows: readonly (readonly string[])[]): string {
   return `\`\`\`text\n${columnTable(head, rows).replaceAll(/ +$/gm, '').trimEnd()}\n\`\`\``;
 }
 
-/** Without the columns that have neither head nor cells. */
+/** Renders a table without its empty columns. */
 function withoutEmpty(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const kept = head.map((title, index) => title !== '' || rows.some((row) => row[index] !== ''));
   const only = (cells: readonly string[]): string[] => cells.filter((_, index) => kept[index]);

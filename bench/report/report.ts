@@ -19,15 +19,15 @@ export interface ReportOptions {
 
 interface Section {
   readonly name: string;
-  /** Of the minutes that the lengths below are made for, on a machine with nothing else to do. */
+  /** The expected duration on an idle machine, with the default time budget. */
   readonly seconds: number;
-  /** `scale` stretches windows: 1 when there is as much time as usual. */
+  /** `scale` multiplies the window lengths. It is 1 with the default time budget. */
   readonly run: (session: Session, scale: number) => Promise<number>;
 }
 
 const usualMinutes = 15;
 
-/** The most important first: what does not fit is left out. */
+/** In priority order. Sections that don't fit in the time budget are skipped. */
 const sections: readonly Section[] = [
   {
     name: 'compare',
@@ -38,7 +38,7 @@ const sections: readonly Section[] = [
         rounds: 5,
         lanes: 12,
         streams: 4,
-        // Larger values are in the matrix.
+        // The matrix covers larger values.
         chosen: (name) => !name.includes('KiB'),
       }),
   },
@@ -79,7 +79,7 @@ const sections: readonly Section[] = [
   },
 ];
 
-/** The exit code: the worst of the sections. */
+/** Returns the worst exit code of any section. */
 export async function runReport(session: Session, { minutes }: ReportOptions): Promise<number> {
   const started = performance.now();
   const scale = minutes / usualMinutes;
@@ -95,13 +95,13 @@ export async function runReport(session: Session, { minutes }: ReportOptions): P
     try {
       worst = Math.max(worst, await run(session, scale));
     } catch (error) {
-      // The others are worth having.
+      // Continue with the remaining sections.
       say(`${name} ended early: ${(error as Error).message}`);
       worst = 1;
     }
   }
   for (const name of leftOut)
-    say(`left out: ${name}. The report shows its newest results, if there are any.`);
+    say(`skipped ${name}; the report shows its latest results, if any`);
   await renderReport();
   return worst;
 }

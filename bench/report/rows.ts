@@ -1,4 +1,4 @@
-/** The rows of the table: which operation, on what, how, and with which row of etcd it is compared. */
+/** Defines the rows of `bench compare`. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import {
@@ -18,22 +18,22 @@ interface RowBase {
   readonly system: System;
   /** Unique within its system. */
   readonly name: string;
-  /** The row of etcd that promises the same. */
+  /** The name of the etcd row with the same guarantees. */
   readonly comparedWith?: string;
 }
 
-/** One call for each operation. */
+/** A row that sends one call per operation. */
 export interface UnaryRow extends RowBase {
   readonly kind: 'unary';
-  /** `one`: all connections go to the first node. */
+  /** With `one`, all connections go to the first node. */
   readonly through: 'all' | 'one';
-  /** The request of a lane. Keys of lanes differ: concurrent writes of one key would wait for each other. */
+  /** Returns a worker's request. Each worker uses its own key, because concurrent writes to one key are serialized. */
   readonly request: (worker: number) => UnaryRequest;
-  /** Sent once before, so that there is something to read. */
+  /** A request that is sent once beforehand, so that there is a value to read. */
   readonly prepare?: (worker: number) => UnaryRequest;
 }
 
-/** A stream of operations to each node. */
+/** A row that opens one Pipeline stream to each node. */
 export interface PipelineRow extends RowBase {
   readonly kind: 'pipelined';
   readonly operation: 'put' | 'get';
@@ -65,14 +65,14 @@ const levels = [
 ] as const;
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 
-/** The row that the cost of all others is measured in. */
+/** The baseline row. The cost of every other row is expressed as a multiple of it. */
 export const floorName = 'no-op';
-/** The row of which the cost is asked first. */
+/** The main row of the cost summary. */
 export const quorumPutName = 'put QUORUM 100 B';
 export const floorThroughOneName = 'no-op, one node';
 export const quorumPutThroughOneName = 'put QUORUM 100 B, one node';
 
-/** All rows, in the order in which they run and are printed. */
+/** Returns all rows, in the order in which they run and are printed. */
 export function allRows(): Row[] {
   return [
     { kind: 'unary', system: 'bare', name: 'no-op, bare grpc-js', through: 'one', request: () => bareNoOp },
@@ -129,7 +129,7 @@ function puts({ name, bytes }: Size): Row[] {
 }
 
 function gets({ name, bytes }: Size): Row[] {
-  // Keys of their own for each size, so that a get reads what its name says whichever put ran before it.
+  // Each size uses separate keys, so a get reads the expected size no matter which put ran before it.
   const keyOf = (worker: number): string => `${workerKey(worker)}-${bytes}`;
   return [
     ...levels.map(

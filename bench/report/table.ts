@@ -1,4 +1,4 @@
-/** The table, and what it says in words. */
+/** Formats the table and cost summary of `bench compare`. */
 
 import { plainTable } from '../../src/cli/output/table.ts';
 import type { Measurement } from '../measurement.ts';
@@ -14,21 +14,19 @@ import {
   type System,
 } from './rows.ts';
 
-/** A row with all that was measured of it. */
 export interface RowResult {
   readonly row: Row;
   readonly rounds: readonly Measurement[];
-  /** Of the rounds, figure by figure. */
+  /** The median of each metric across the rounds. */
   readonly median: Medians;
 }
 
-/** A put that costs more than this many no-op calls is worth a look. */
+/** A put that costs more than this many no-op calls should be investigated. */
 const costRatioMax = 2.5;
 
 const head = ['', '', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'CPU us/op', 'x no-op', 'ops/s / etcd'];
 const textColumns = 2;
 
-/** The figures of all rows. */
 export function tableText(results: readonly RowResult[]): string {
   const floor = find(results, 'kindred', floorName)?.median.cpuMicros;
   const rows = results.map(({ row, median: figures }) => {
@@ -45,7 +43,7 @@ export function tableText(results: readonly RowResult[]): string {
   return columnTable(head, rows);
 }
 
-/** A table whose first two columns are text, and whose others are figures, to the right. */
+/** Formats a table with two text columns followed by right-aligned numbers. */
 export function columnTable(titles: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = titles.map((title, column) =>
     Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
@@ -56,7 +54,7 @@ export function columnTable(titles: readonly string[], rows: readonly (readonly 
   return plainTable(aligned[0] as string[], aligned.slice(1));
 }
 
-/** What a put costs in no-op calls: of all nodes together, and of the coordinator alone. */
+/** Describes the cost of a put as a multiple of a no-op call, for all nodes and for the coordinator alone. */
 export function costText(results: readonly RowResult[]): string {
   const lines: string[] = [];
   const say = (what: string, put: number | undefined, floor: number | undefined): void => {
@@ -64,24 +62,24 @@ export function costText(results: readonly RowResult[]): string {
     const times = put / floor;
     const verdict =
       times > costRatioMax
-        ? `more than ${costRatioMax}: worth a look (--profile)`
+        ? `more than ${costRatioMax}; investigate with --profile`
         : `at most ${costRatioMax}`;
     lines.push(
-      `${what}: ${put.toFixed(0)} us against ${floor.toFixed(0)} us, ${times.toFixed(2)} times; ${verdict}`,
+      `${what}: ${put.toFixed(0)} us vs. ${floor.toFixed(0)} us, ${times.toFixed(2)} times; ${verdict}`,
     );
   };
   const put = find(results, 'kindred', quorumPutThroughOneName)?.median;
   const floor = find(results, 'kindred', floorThroughOneName)?.median;
   const microsPerCall = (figures: Medians | undefined): number | undefined =>
     figures === undefined ? undefined : 1_000_000 / figures.perSecond;
-  say(`${quorumPutThroughOneName}, time per call against a no-op`, microsPerCall(put), microsPerCall(floor));
+  say(`${quorumPutThroughOneName}, time per call vs. a no-op`, microsPerCall(put), microsPerCall(floor));
   say(
-    `${quorumPutThroughOneName}, CPU of the coordinator against a no-op`,
+    `${quorumPutThroughOneName}, CPU of the coordinator vs. a no-op`,
     put?.cpuMicrosFirst,
     floor?.cpuMicrosFirst,
   );
   say(
-    `${quorumPutName}, CPU of all three nodes against a no-op`,
+    `${quorumPutName}, CPU of all three nodes vs. a no-op`,
     find(results, 'kindred', quorumPutName)?.median.cpuMicros,
     find(results, 'kindred', floorName)?.median.cpuMicros,
   );

@@ -1,7 +1,7 @@
 /**
- * A node of a quorum store with nothing in it: Get, Put and Pipeline with Kindred's own messages, on grpc-js and LevelDB. Writes that arrive
- * while others are synced share the next fsync, and two of three nodes must have synced one before it is answered. There are no checks, no
- * clocks, no merges and no repair, and a node that fails is not noticed.
+ * A node of a minimal quorum store. It serves Kindred's Get, Put and Pipeline messages with grpc-js and LevelDB. Writes use group
+ * commit, and are acknowledged after two of three nodes have fsynced them. It has no validation, clocks, merging, repair or failure
+ * detection.
  *
  *   node bench/targets/bare-store-node.ts CLIENT_PORT PEER_PORT OTHER_PEER_PORT,OTHER_PEER_PORT DIRECTORY
  */
@@ -26,13 +26,13 @@ const options = { 'grpc.enable_channelz': 0 };
 const copies = 3;
 const majority = 2;
 const startMsMax = 60_000;
-/** As many bytes as Kindred's has for a key that one node has written. */
+/** The same size as Kindred's context for a key that one node has written. */
 const context = Buffer.alloc(24, 1);
 const nothing = Buffer.alloc(0);
 const writeBufferSize = 32 * 2 ** 20;
 const cacheSize = 64 * 2 ** 20;
 
-/** One LevelDB, of which the writes that wait together are one synced batch. */
+/** A LevelDB database that commits all pending writes as one fsynced batch. */
 class Store {
   readonly #level: ClassicLevel<Uint8Array, Uint8Array>;
   #queued: { type: 'put'; key: Uint8Array; value: Uint8Array }[] = [];
@@ -53,7 +53,7 @@ class Store {
   }
 
   write(key: Uint8Array, value: Uint8Array, stored: () => void): void {
-    // A real store looks at what is there.
+    // A real store reads the existing record first.
     this.read(key);
     this.#queued.push({ type: 'put', key, value });
     this.#waiting.push(stored);
@@ -74,7 +74,7 @@ class Store {
   }
 }
 
-/** Collects what is sent in one turn of the event loop into one message. */
+/** Batches the items from one event-loop iteration into one message. */
 function inTurns<Item>(send: (items: Item[]) => void): (item: Item) => void {
   let items: Item[] = [];
   return (item) => {
@@ -89,7 +89,7 @@ function inTurns<Item>(send: (items: Item[]) => void): (item: Item) => void {
   };
 }
 
-/** The two streaming methods, which clients and peers call alike: what they do with an operation differs. */
+/** The streaming methods for clients and for peers. They have the same signature but handle operations differently. */
 const streaming = {
   requestStream: true,
   responseStream: true,
@@ -102,7 +102,7 @@ const replicaPath = '/bench.BareStore/Store';
 
 type Execute = (operation: Operation, response: (result: OperationResult) => void) => void;
 
-/** What a grpc-js stream is to its server. */
+/** The server side of a grpc-js stream. */
 interface ServedStream {
   on(event: 'data', listener: (request: PipelineRequest) => void): void;
   on(event: 'end', listener: () => void): void;
@@ -120,13 +120,12 @@ function served(execute: Execute): (stream: ServedStream) => void {
   };
 }
 
-/** Another node. */
 class Peer {
   readonly #waiting = new Map<number, (result: OperationResult) => void>();
   readonly #send: (operation: Operation) => void;
   #count = 0;
 
-  /** Waits until it listens. */
+  /** Waits until the peer is listening. */
   static async connect(port: number): Promise<Peer> {
     const client = new Client(`${host}:${port}`, credentials.createInsecure(), options);
     await new Promise<void>((resolve, reject) =>

@@ -1,6 +1,6 @@
 /**
- * Where Cassandra comes from: Maven gathers its jars, and compiles the load that is sent to it, once, into
- * `bench/cassandra/target`. That needs the network, a JDK and Maven; what is there already needs Java alone.
+ * Uses Maven to download Cassandra's jars and compile the load driver into `bench/cassandra/target`. The first run needs network
+ * access, a JDK and Maven. Later runs need only Java.
  */
 
 import { execFile, spawn } from 'node:child_process';
@@ -12,19 +12,19 @@ import { endWithThisProcess } from './child-processes.ts';
 const project = join(import.meta.dirname, '../cassandra');
 const target = join(project, 'target');
 const jars = join(target, 'jars');
-/** Newer ones refuse what Cassandra 5.0 does to their internals. */
+/** Newer versions block Cassandra 5.0's access to JDK internals. */
 const javaMajor = 17;
 
-/** For `java`: the load, Cassandra, and the driver. */
+/** The class path for the load process, Cassandra and its driver. */
 export const cassandraClassPath: string = `${join(target, 'classes')}:${join(jars, '*')}`;
 
-/** The program of the JDK that JAVA_HOME names, or the one on the path. */
+/** Returns the `java` binary in JAVA_HOME, or the one on the PATH. */
 export function java(): string {
   const replica = process.env['JAVA_HOME'];
   return replica === undefined || replica === '' ? 'java' : join(replica, 'bin', 'java');
 }
 
-/** The jar of that name and of whatever version, or `undefined` when it was not gathered. */
+/** Returns any version of the named jar, or `undefined` if it has not been downloaded. */
 export function cassandraJar(name: string): string | undefined {
   try {
     const found = readdirSync(jars).find(
@@ -36,22 +36,22 @@ export function cassandraJar(name: string): string | undefined {
   }
 }
 
-/** The version of what was gathered, or `undefined` when nothing was. */
+/** Returns the downloaded Cassandra version, if any. */
 export function cassandraVersion(): string | undefined {
   const jar = cassandraJar('cassandra-all');
   return jar === undefined ? undefined : /cassandra-all-(.+)\.jar$/.exec(jar)?.[1];
 }
 
-/** Gathers and compiles unless that is done. Throws an Error that says what to install. */
+/** Downloads and compiles if necessary. If a tool is missing, the error says what to install. */
 export async function prepareCassandra(): Promise<void> {
   await requireJava();
   if (isPrepared()) return;
-  process.stderr.write('gathering Cassandra and its driver (Maven, once)\n');
+  process.stderr.write('downloading Cassandra and its driver with Maven (first run only)\n');
   await maven(['-q', '-B', '-f', join(project, 'pom.xml'), 'clean', 'process-classes']);
 }
 
 async function requireJava(): Promise<void> {
-  const wanted = `Cassandra runs on Java ${javaMajor}: apt install openjdk-${javaMajor}-jdk-headless, or let JAVA_HOME name one`;
+  const wanted = `Cassandra requires Java ${javaMajor}: run apt install openjdk-${javaMajor}-jdk-headless, or set JAVA_HOME`;
   let told: string;
   try {
     told = (await promisify(execFile)(java(), ['-version'])).stderr;
@@ -59,10 +59,10 @@ async function requireJava(): Promise<void> {
     throw new Error(`${java()} could not be started. ${wanted}`);
   }
   const major = /version "(\d+)/.exec(told)?.[1];
-  if (major !== String(javaMajor)) throw new Error(`${java()} is of version ${major}. ${wanted}`);
+  if (major !== String(javaMajor)) throw new Error(`${java()} is version ${major}. ${wanted}`);
 }
 
-/** Whether what Maven makes is there, and newer than what it is made from. */
+/** Returns true if Maven's output exists and is newer than its sources. */
 function isPrepared(): boolean {
   const compiled = join(target, 'classes', 'io', 'kindred', 'bench', 'cassandra', 'LoadProcess.class');
   const made = [compiled, cassandraJar('cassandra-all'), cassandraJar('java-driver-core')].map(changedMs);
@@ -73,19 +73,19 @@ function isPrepared(): boolean {
   return Math.min(...made) > 0 && (made[0] as number) >= Math.max(...from);
 }
 
-/** 0: it is not there. */
+/** Returns 0 if the file doesn't exist. */
 function changedMs(path: string | undefined): number {
   return path === undefined ? 0 : (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0);
 }
 
 function maven(args: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
-    // Its own words go to standard error: standard output is for tables.
+    // Send Maven's output to stderr, because stdout is reserved for tables.
     const child = spawn('mvn', args, { stdio: ['ignore', 2, 2] });
     endWithThisProcess(child);
     child.once('error', (error) =>
       reject(
-        new Error(`Maven gathers Cassandra, and could not be started (${error.message}): apt install maven`),
+        new Error(`could not start Maven to download Cassandra (${error.message}); run apt install maven`),
       ),
     );
     child.once('exit', (code, signal) => {
@@ -93,7 +93,7 @@ function maven(args: readonly string[]): Promise<void> {
       else
         reject(
           new Error(
-            `mvn ${args.join(' ')} ended with ${signal ?? `exit code ${code}`}; it needs a JDK (apt install openjdk-${javaMajor}-jdk-headless) and, the first time, the network`,
+            `mvn ${args.join(' ')} exited with ${signal ?? `exit code ${code}`}; it needs a JDK (apt install openjdk-${javaMajor}-jdk-headless) and network access on the first run`,
           ),
         );
     });

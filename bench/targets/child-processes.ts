@@ -1,4 +1,4 @@
-/** Processes that end when this one does, however it ends short of SIGKILL: Ctrl-C leaves nothing behind. */
+/** Ensures that child processes don't outlive this process, unless it is killed with SIGKILL. */
 
 import type { ChildProcess } from 'node:child_process';
 
@@ -7,7 +7,7 @@ process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
 
-/** Kills `child` when this process ends before it. */
+/** Kills `child` when this process exits. */
 export function endWithThisProcess(child: ChildProcess): void {
   running.add(child);
   const forget = (): boolean => running.delete(child);

@@ -1,7 +1,4 @@
-/**
- * Three nodes of a quorum store with nothing in it (`bare-store-node.ts`): what the libraries cost. What Kindred needs above this is what it
- * does for its users.
- */
+/** A three-node minimal quorum store (`bare-store-node.ts`). It shows how much of Kindred's cost comes from the libraries alone. */
 
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,7 +10,7 @@ const host = '127.0.0.1';
 const nodes = 3;
 const nodePath = join(import.meta.dirname, 'bare-store-node.ts');
 
-/** Starts them, and waits until they accept connections. Data and logs go to `directory`. */
+/** Starts the nodes and waits until they accept connections. Data and logs go to `directory`. */
 export async function startBareStore({ directory }: { readonly directory: string }): Promise<Cluster> {
   await mkdir(directory, { recursive: true });
   const ports = await freePorts(2 * nodes);

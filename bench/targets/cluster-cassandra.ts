@@ -1,7 +1,6 @@
 /**
- * Three Cassandra nodes on loopback, which fsync their commit log before they acknowledge a write (`commitlog_sync: group`).
- * From Maven's jars, so that what else comes with a package of Cassandra is written here: cassandra.yaml, logback.xml, and
- * what its scripts tell the JVM.
+ * Three Cassandra nodes on loopback that fsync their commit log before acknowledging a write (`commitlog_sync: group`). They run
+ * from Maven's jars, so this module supplies what a package would: cassandra.yaml, logback.xml and the JVM options.
  */
 
 import { mkdir, writeFile } from 'node:fs/promises';
@@ -22,17 +21,17 @@ interface Member {
   readonly jmxPort: number;
 }
 
-/** All nodes listen on the same ports, each on an address of its own: drivers expect that of a cluster. */
+/** All nodes use the same ports on different addresses, as Cassandra drivers expect. */
 interface Ports {
   readonly native: number;
   readonly storage: number;
 }
 
 const nodes = 3;
-/** Ten thousand keys, and what is written over them in a minute: more is for larger machines than those that this runs on. */
+/** Enough for 10,000 keys and a minute of overwrites, and small enough for modest machines. */
 const heap = '1g';
 
-/** Starts the nodes, and waits until each sees all of them up and normal. Data and logs go to `directory`. */
+/** Starts the nodes and waits until each sees all nodes as up and normal. Data and logs go to `directory`. */
 export async function startCassandra(options: { readonly directory: string }): Promise<Cluster> {
   const { directory } = options;
   await mkdir(directory, { recursive: true });
@@ -67,7 +66,7 @@ export async function startCassandra(options: { readonly directory: string }): P
   }
 }
 
-/** The tokens of Murmur3Partitioner begin at -2^63. With one token a node, nobody has to agree on anything. */
+/** Murmur3Partitioner tokens start at -2^63. One fixed token per node avoids token allocation. */
 function evenToken(index: number): string {
   return String(-(2n ** 63n) + (2n ** 64n * BigInt(index)) / BigInt(nodes));
 }
@@ -76,14 +75,14 @@ function configPath({ directory }: Member): string {
   return join(directory, 'cassandra.yaml');
 }
 
-/** What is not named is as Cassandra has it. */
+/** Settings that are not listed keep Cassandra's defaults. */
 function configuration({ host, token, directory }: Member, ports: Ports, seeds: string): object {
   return {
     cluster_name: 'bench',
     partitioner: 'org.apache.cassandra.dht.Murmur3Partitioner',
     num_tokens: 1,
     initial_token: token,
-    // All are new, and none has anything that another would want.
+    // All nodes are new, so there is no data to stream.
     auto_bootstrap: false,
     seed_provider: [
       { class_name: 'org.apache.cassandra.locator.SimpleSeedProvider', parameters: [{ seeds }] },
@@ -93,8 +92,8 @@ function configuration({ host, token, directory }: Member, ports: Ports, seeds: 
     rpc_address: host,
     storage_port: ports.storage,
     native_transport_port: ports.native,
-    // What etcd and Kindred promise too: fsync, then acknowledge. A write holds a thread until it is synced, so that the usual
-    // 32 would share an fsync at most: with many in flight they time out where an fsync is slow.
+    // Fsync before acknowledging, like etcd and Kindred. Each write holds a thread until its fsync, so with the default 32 threads,
+    // at most 32 writes would share an fsync. At high concurrency on a slow disk, the writes would time out.
     commitlog_sync: 'group',
     commitlog_sync_group_window: '2ms',
     concurrent_writes: 256,
@@ -106,7 +105,7 @@ function configuration({ host, token, directory }: Member, ports: Ports, seeds: 
   };
 }
 
-/** To standard error, which is a file for the nodes; the load process keeps its standard output for answers. */
+/** Logs to stderr, which is a file for the nodes. The load process reserves stdout for responses. */
 const logback = `<configuration>
   <appender name="STDERR" class="ch.qos.logback.core.ConsoleAppender">
     <target>System.err</target>
@@ -116,7 +115,7 @@ const logback = `<configuration>
 </configuration>
 `;
 
-/** Internals of the JDK that Cassandra reaches into, as its own jvm17-server.options lets it. */
+/** The JDK internals that Cassandra accesses, from its jvm17-server.options. */
 const exported: readonly string[] = [
   'java.base/jdk.internal.misc',
   'java.management.rmi/com.sun.jmx.remote.internal.rmi',
@@ -154,7 +153,7 @@ function serverOf(member: Member, logs: string, logbackPath: string): ServerProc
     'logback.configurationFile': logbackPath,
     'cassandra.jmx.local.port': String(jmxPort),
     'com.sun.management.jmxremote.authenticate': 'false',
-    // Not three times the half minute in which a ring of many racks would settle: the driver waits until all are up.
+    // Skip the half minute per node that large rings need to converge. The driver waits until all nodes are up.
     'cassandra.skip_wait_for_gossip_to_settle': '0',
     'cassandra.superuser_setup_delay_ms': '0',
     'java.net.preferIPv4Stack': 'true',
@@ -169,7 +168,7 @@ function serverOf(member: Member, logs: string, logbackPath: string): ServerProc
     args: [
       ...[`-Xms${heap}`, `-Xmx${heap}`, '-Xss256k', '-XX:+UseG1GC', '-XX:+PerfDisableSharedMem'],
       ...['-XX:MaxGCPauseMillis=300', '-XX:+ParallelRefProcEnabled'],
-      // Measures objects on the heap; without it Cassandra guesses how full its memtables are.
+      // Without this agent for measuring heap objects, Cassandra has to estimate memtable sizes.
       `-javaagent:${cassandraJar('jamm')}`,
       ...exported.flatMap((name) => ['--add-exports', `${name}=ALL-UNNAMED`]),
       ...opened.flatMap((name) => ['--add-opens', `${name}=ALL-UNNAMED`]),

@@ -1,4 +1,4 @@
-/** Three etcd members on loopback, as Debian's etcd-server package has them: one Raft group, fsync before every answer. */
+/** Three etcd members on loopback, as in Debian's etcd-server package: one Raft group that fsyncs before acknowledging. */
 
 import { execFile } from 'node:child_process';
 import { mkdir } from 'node:fs/promises';
@@ -10,13 +10,13 @@ import { responds, ServerProcess } from './server-process.ts';
 
 const members = ['m1', 'm2', 'm3'] as const;
 const host = '127.0.0.1';
-/** Room for what a long run writes: the default of 2 GiB would end it with "database space exceeded". */
+/** A long run would exceed the default of 2 GiB and fail with "database space exceeded". */
 const quotaBytes = 8 * 1024 ** 3;
-/** Twice the defaults: three members, three nodes and the drivers share the cores, and an election is not the subject. */
+/** Twice the defaults, to avoid elections while etcd shares the cores with Kindred and the load generators. */
 const heartbeatMs = 200;
 const electionMs = 2_000;
 
-/** The version of the etcd binary on the path, or `undefined` when there is none. */
+/** Returns the version of etcd on the PATH, or `undefined` if it is not installed. */
 export async function etcdVersion(): Promise<string | undefined> {
   try {
     const { stdout } = await promisify(execFile)('etcd', ['--version']);
@@ -26,7 +26,7 @@ export async function etcdVersion(): Promise<string | undefined> {
   }
 }
 
-/** Starts the members, and waits until each has a leader. Configuration is all flags; data and logs go to `directory`. */
+/** Starts the members and waits until each has a leader. Data and logs go to `directory`. */
 export async function startEtcd(options: { readonly directory: string }): Promise<Cluster> {
   const { directory } = options;
   await mkdir(directory, { recursive: true });

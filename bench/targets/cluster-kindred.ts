@@ -1,7 +1,4 @@
-/**
- * Kindred nodes on loopback, three unless it is said otherwise: the configuration that a user gets (fsync before every
- * acknowledgement that counts), with a zone each, so that no key has two copies on one node.
- */
+/** Kindred nodes on loopback, each in its own zone. They use the default configuration, which fsyncs before acknowledging. */
 
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,20 +8,20 @@ import { type Cluster, startAll } from './cluster.ts';
 import { responds, ServerProcess } from './server-process.ts';
 
 export interface KindredOptions {
-  /** Configuration, data and logs go here. */
+  /** The directory for configuration, data and logs. */
   readonly directory: string;
   readonly engine: 'lsm' | 'btree' | 'memory';
   /** Writes a CPU profile of the first node into this directory when it stops. */
   readonly profileDirectory?: string;
-  /** Has every node record what it spends its time on (`node-probe.ts`), in this directory, as `<node>.json`, when it stops. */
+  /** Makes each node write a trace (`node-probe.ts`) to `<node>.json` in this directory when it stops. */
   readonly recordDirectory?: string;
-  /** How many (3). Fewer than three keep fewer copies. */
+  /** Defaults to 3. A smaller cluster also has fewer replicas. */
   readonly nodes?: number;
-  /** Besides the default bucket, as in the configuration. */
+  /** Additional buckets, in the configuration file's format. */
   readonly buckets?: readonly object[];
-  /** How long they may take to open what they hold. */
+  /** The startup timeout. */
   readonly readyMsMax?: number;
-  /** The folder of an earlier commit, whose program they run: see `checkoutOfRelease`. */
+  /** A checkout of an earlier commit to run instead. See `checkoutOfRelease`. */
   readonly checkout?: string;
 }
 

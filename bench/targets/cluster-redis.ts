@@ -1,6 +1,6 @@
 /**
- * One Redis on loopback that fsyncs its log before it answers (appendfsync always): what a single process in C does without
- * copies. It is a reference, not a peer: with a machine lost, its data is lost.
+ * One Redis server on loopback that fsyncs its log before responding (appendfsync always). It shows what a single unreplicated C
+ * process can do. It is only a reference point, because it can't survive the loss of a machine.
  */
 
 import { execFile } from 'node:child_process';
@@ -14,7 +14,7 @@ import { ServerProcess } from './server-process.ts';
 
 const host = '127.0.0.1';
 
-/** The version of redis-server on the path, or `undefined` when there is none. */
+/** Returns the version of redis-server on the PATH, or `undefined` if it is not installed. */
 export async function redisVersion(): Promise<string | undefined> {
   try {
     const { stdout } = await promisify(execFile)('redis-server', ['--version']);
@@ -24,7 +24,7 @@ export async function redisVersion(): Promise<string | undefined> {
   }
 }
 
-/** Starts it, and waits until it answers. Data and log go to `directory`. */
+/** Starts the server and waits until it responds. Data and logs go to `directory`. */
 export async function startRedis(options: { readonly directory: string }): Promise<Cluster> {
   const { directory } = options;
   await mkdir(directory, { recursive: true });
@@ -35,7 +35,7 @@ export async function startRedis(options: { readonly directory: string }): Promi
     args: [
       ...['--port', String(port), '--bind', host, '--dir', directory],
       ...['--appendonly', 'yes', '--appendfsync', 'always'],
-      // No snapshots beside the log, and no rewriting of the log while it is measured.
+      // Disable snapshots and log rewriting.
       ...['--save', '', '--auto-aof-rewrite-percentage', '0'],
     ],
     logPath: join(directory, 'redis.log'),

@@ -1,27 +1,25 @@
-/** What the bench needs to know of a system under test. */
-
 import type { Driver } from '../load/driver.ts';
 import type { LoadJob, LoadSamples } from '../load/load-job.ts';
 import type { ServerProcess } from './server-process.ts';
 
-/** Servers that run. */
+/** The running servers of a system under test. */
 export interface Cluster {
   /** `host:port` of each member, for clients. */
   readonly endpoints: readonly string[];
   /** In the order of `endpoints`. */
   readonly processes: readonly ServerProcess[];
-  /** Sends the load in place of our generator, when that does not speak the protocol. Stopped with the cluster. */
+  /** Replaces the built-in generator for protocols that it doesn't speak. It is stopped with the cluster. */
   readonly driver?: ClusterDriver;
 }
 
-/** A process that sends one load after the other. */
+/** A process that runs a series of loads. */
 export interface ClusterDriver {
-  /** Resolves when it is ready to send the load. */
+  /** Resolves when the driver is ready to send the load. */
   open(job: LoadJob): Promise<Driver<LoadSamples>>;
   stop(): Promise<void>;
 }
 
-/** Starts all, or stops those that were started and throws. */
+/** Starts all servers. If any fails to start, stops the others and throws. */
 export async function startAll(
   endpoints: readonly string[],
   processes: readonly ServerProcess[],
@@ -37,7 +35,7 @@ export async function startAll(
   }
 }
 
-/** Stops all servers at once, and what sends them load. */
+/** Stops the driver and all servers concurrently. */
 export async function stopCluster(cluster: Cluster): Promise<void> {
   await Promise.all([cluster.driver?.stop(), ...cluster.processes.map((server) => server.stop())]);
 }

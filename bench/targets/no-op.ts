@@ -1,6 +1,6 @@
 /**
- * The floor under the floor: a bare grpc-js server in a process of its own, whose one method answers nothing. What a no-op
- * call to a Kindred node costs above this is Kindred's door: deadlines, limits, admission.
+ * The baseline: a grpc-js server whose only method returns an empty response. Any extra cost of a no-op call to Kindred comes from
+ * deadlines, limits and admission control.
  *
  *   node bench/targets/no-op.ts PORT
  */
@@ -11,13 +11,11 @@ import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
 import { accepts, ServerProcess } from './server-process.ts';
 
-/** The method that does nothing. */
 export const noOpPath = '/bench.NoOp/Call';
 
 const host = '127.0.0.1';
 const empty = Buffer.alloc(0);
 
-/** Starts the process. */
 export async function startNoOp(options: { readonly directory: string }): Promise<Cluster> {
   const [port = 0] = await freePorts(1);
   const server = new ServerProcess({

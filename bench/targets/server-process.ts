@@ -1,6 +1,6 @@
 /**
- * A server under test, as a child process: started with its output in a file, waited for, asked for the CPU time it has
- * used, and stopped. None outlives this process, unless this process is killed with SIGKILL and the child is not ours.
+ * Runs a server under test as a child process, with its output in a file. No server outlives this process, except for third-party
+ * servers after a SIGKILL.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -9,34 +9,33 @@ import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { endWithThisProcess } from './child-processes.ts';
 
-/** What to run. */
 export interface ServerCommand {
-  /** For messages: `kindred n1`. */
+  /** The name to use in messages, such as `kindred n1`. */
   readonly name: string;
   readonly program: string;
   readonly args: readonly string[];
-  /** Where its standard output and standard error go. */
+  /** The file that receives stdout and stderr. */
   readonly logPath: string;
-  /** Opens an IPC channel, for a server that ends when its parent does. */
+  /** Opens an IPC channel, so that the server can exit when its parent does. */
   readonly ipc: boolean;
-  /** How long it may take to be ready. */
+  /** The startup timeout. */
   readonly readyMsMax?: number;
 }
 
 const readyPollMs = 50;
-/** On a machine that is busy with other things, three nodes take their time to compile. */
+/** Generous, because three nodes start slowly on a busy machine. */
 const usualReadyMsMax = 300_000;
 const stopMsMax = 15_000;
 const logTailBytes = 2_000;
-/** Clock ticks of /proc a second: fixed at 100 in what Linux shows to programs. */
+/** Linux always reports CPU time in /proc at 100 ticks per second. */
 const ticksPerSecond = 100;
 
-/** Memory that a process occupies now. */
+/** A process's current resident memory. */
 export interface Memory {
   readonly residentBytes: number;
-  /** Of that, what it has written. */
+  /** The anonymous part. */
   readonly ownBytes: number;
-  /** Of that, files mapped into it: the kernel's cache, which takes the room back when others need it. */
+  /** The file-backed part. This is page cache, which the kernel can reclaim. */
   readonly mappedBytes: number;
 }
 
@@ -66,7 +65,7 @@ export class ServerProcess {
     });
   }
 
-  /** CPU time in microseconds that all its threads have used, or `undefined` where there is no /proc. */
+  /** Returns the CPU time of all threads in microseconds, or `undefined` if /proc is unavailable. */
   cpuMicros(): number | undefined {
     this.assertRunning();
     let stat: string;
@@ -75,12 +74,12 @@ export class ServerProcess {
     } catch {
       return undefined;
     }
-    // The name of the program, in brackets, may hold anything; utime and stime are fields 14 and 15.
+    // The program name in parentheses can contain any character. utime and stime are fields 14 and 15.
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond;
   }
 
-  /** `undefined` where there is no /proc. */
+  /** Returns `undefined` if /proc is unavailable. */
   memory(): Memory | undefined {
     this.assertRunning();
     try {
@@ -93,14 +92,14 @@ export class ServerProcess {
     }
   }
 
-  /** Throws an Error with the last lines of its log when it has ended. */
+  /** Throws an error with the last lines of the log if the process has exited. */
   assertRunning(): void {
     if (this.#end === undefined) return;
     const { name, logPath } = this.#command;
-    throw new Error(`${name}: ${this.#end}; the end of ${logPath}:\n${this.#logTail()}`);
+    throw new Error(`${name}: ${this.#end}; last lines of ${logPath}:\n${this.#logTail()}`);
   }
 
-  /** Asks until it is ready. Rejects when it ends before, or takes too long. */
+  /** Polls until the server is ready. Rejects if it exits or times out. */
   async untilReady(ready: () => Promise<boolean>): Promise<void> {
     const readyMsMax = this.#command.readyMsMax ?? usualReadyMsMax;
     const giveUpAt = performance.now() + readyMsMax;
@@ -109,14 +108,14 @@ export class ServerProcess {
       if (performance.now() > giveUpAt) {
         const { name, logPath } = this.#command;
         throw new Error(
-          `${name}: not ready after ${readyMsMax / 1000} s; the end of ${logPath}:\n${this.#logTail()}`,
+          `${name}: not ready after ${readyMsMax / 1000} s; last lines of ${logPath}:\n${this.#logTail()}`,
         );
       }
       await sleep(readyPollMs);
     }
   }
 
-  /** Resolves when the process has ended; kills it when it takes too long to stop. */
+  /** Stops the process, and kills it if it doesn't exit in time. */
   async stop(): Promise<void> {
     if (this.#end !== undefined) return;
     this.#child.kill('SIGTERM');
@@ -130,12 +129,12 @@ export class ServerProcess {
   }
 }
 
-/** Settings of the user's own nodes are not for these. */
+/** Returns the environment without the user's Kindred settings. */
 function environment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(KINDRED|ETCD)_/.test(name)));
 }
 
-/** Whether the port accepts TCP connections. */
+/** Returns true if the port accepts TCP connections. */
 export function accepts(host: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(port, host);
@@ -147,7 +146,7 @@ export function accepts(host: string, port: number): Promise<boolean> {
   });
 }
 
-/** True when a GET of `url` answers with 200, and `accept` likes the body. */
+/** Returns true if a GET of `url` returns 200 and `accept` approves the body. */
 export async function responds(
   url: string,
   accept: (body: string) => boolean = () => true,
@@ -157,7 +156,7 @@ export async function responds(
     const body = await response.text();
     return response.ok && accept(body);
   } catch {
-    // Not listening yet: that is what is being waited for.
+    // The server is not listening yet.
     return false;
   }
 }

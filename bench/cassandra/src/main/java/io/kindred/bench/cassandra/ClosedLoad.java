@@ -14,11 +14,11 @@ import org.HdrHistogram.ConcurrentHistogram;
 import org.HdrHistogram.Histogram;
 
 /**
- * A closed loop: so many operations in flight, each started when one before it was answered. What ends within the window counts.
- * Run it once.
+ * A single-use closed-loop load with a fixed number of operations in flight. Only operations that
+ * complete within the window count.
  */
 final class ClosedLoad {
-  /** Answers that come later than this after the end of the load count as failures. */
+  /** Responses that arrive more than this long after the load ends count as failures. */
   private static final long answerMsMax = 15_000;
 
   private static final long restMs = 10;
@@ -48,7 +48,9 @@ final class ClosedLoad {
     this.valueBytes = valueBytes;
   }
 
-  /** Keys are chosen uniformly. The load starts now, and the window is in milliseconds since 1970. */
+  /**
+   * Starts the load with uniformly chosen keys. The window is in milliseconds since the Unix epoch.
+   */
   Figures within(double fromMs, double untilMs) throws InterruptedException {
     Instant now = Instant.now();
     double nowMs = now.getEpochSecond() * 1e3 + now.getNano() / 1e6;
@@ -65,7 +67,7 @@ final class ClosedLoad {
     return figures((untilMs - fromMs) / 1e3, cpu);
   }
 
-  /** Every key in turn, as fast as it goes. */
+  /** Visits every key once, as fast as possible. */
   Figures eachKeyOnce() throws InterruptedException {
     once = true;
     fromNanos = System.nanoTime();
@@ -97,7 +99,8 @@ final class ClosedLoad {
     inFlight.decrementAndGet();
     if (failure != null) {
       failures.merge(failure, 1L, Long::sum);
-      // A node that refuses is not asked a million times; and one that answers at once would make the stack deep.
+      // Back off, so that a node that rejects requests isn't flooded and immediate failures don't
+      // overflow the stack.
       timer.schedule(this::sendNext, restMs, TimeUnit.MILLISECONDS);
       return;
     }

@@ -6,17 +6,17 @@ import java.util.stream.Collectors;
 import org.HdrHistogram.Histogram;
 
 /**
- * What came of a load.
+ * The results of a load.
  *
- * @param latencies in nanoseconds, of the operations that succeeded within the window
- * @param failures by the name of the exception, whenever they happened
- * @param seconds length of the window
- * @param cpuMicros of this process within the window
+ * @param latencies the latencies of the operations that succeeded within the window, in nanoseconds
+ * @param failures failure counts by exception name, including failures outside the window
+ * @param seconds the length of the window
+ * @param cpuMicros the CPU time of this process within the window
  */
 record Figures(
     Histogram latencies, Map<String, Long> failures, double seconds, long cpuMicros) {
 
-  /** On one line. */
+  /** Returns the results as one line of JSON. */
   String json() {
     String failed =
         failures.entrySet().stream()

@@ -10,18 +10,21 @@ import java.util.Arrays;
 import java.util.List;
 
 /**
- * Sends loads to a cluster, one after the other, in one process, so that what the first one had compiled serves the others.
+ * Runs a series of loads against a cluster from one process, so that later loads reuse JIT-compiled
+ * code.
  *
- * <p>Arguments: the nodes ({@code 127.0.0.1:9042,...}) and their JMX ports. It waits until all nodes are up and normal, makes the
- * table, and says {@code ready}. Then each load is two lines on standard input, and each is answered by one line on standard output:
+ * <p>The arguments are the nodes ({@code 127.0.0.1:9042,...}) and their JMX ports. The process
+ * waits until all nodes are up and normal, creates the table, and prints {@code ready}. It then
+ * reads two lines per load from stdin, and responds to each with one line on stdout:
  *
  * <pre>
  * open OPERATION LEVEL CONNECTIONS IN_FLIGHT KEYS VALUE_BYTES  ->  opened
- * run FROM_MS UNTIL_MS  (since 1970; or: once)                 ->  figures as JSON
+ * run FROM_MS UNTIL_MS  (Unix time; or: once)                  ->  results as JSON
  * </pre>
  *
- * <p>OPERATION is {@code put} or {@code get}, LEVEL a consistency level of Cassandra, IN_FLIGHT counts operations over all
- * connections, and {@code once} writes every key once. The process ends when standard input does.
+ * <p>OPERATION is {@code put} or {@code get}, LEVEL is a Cassandra consistency level, and IN_FLIGHT
+ * is the total across all connections. {@code once} writes every key once. The process exits when
+ * stdin closes.
  */
 final class LoadProcess {
   private static final Duration ringWaitMax = Duration.ofMinutes(3);
@@ -49,7 +52,7 @@ final class LoadProcess {
         System.out.println(figures.json());
       }
     }
-    // Threads of the driver would keep the process alive.
+    // The driver's threads would keep the process alive.
     System.exit(0);
   }
 

@@ -10,12 +10,18 @@ import java.util.Random;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** One operation on the table, prepared at one consistency level; keys and values are those of the other systems. */
+/**
+ * A prepared statement at one consistency level. It uses the same keys and values as the other
+ * systems.
+ */
 final class Records {
-  /** Values are cut from it, so that no two are alike and none costs chance. They do not compress. */
+  /**
+   * Incompressible bytes. Values are slices of this pool, so they differ without the cost of
+   * generating random data.
+   */
   private static final byte[] pool = new byte[4 * 1024 * 1024];
 
-  /** Sizes have keys of their own, so that a get finds what its row says. */
+  /** Each value size has its own key range, so a get always reads a value of the expected size. */
   private static final long keysPerSize = 100_000_000L;
 
   private static final int keyDigits = 14;
@@ -34,7 +40,10 @@ final class Records {
     this.puts = puts;
   }
 
-  /** Completes with null when all is well, and with what is wrong otherwise; never exceptionally. */
+  /**
+   * Completes with null on success or with a description of the failure. Never completes
+   * exceptionally.
+   */
   CompletionStage<String> send(int key, int valueBytes) {
     ByteBuffer name = keyOf(valueBytes * keysPerSize + key);
     CompletionStage<AsyncResultSet> sent =

@@ -11,13 +11,13 @@ import javax.management.remote.JMXConnector;
 import javax.management.remote.JMXConnectorFactory;
 import javax.management.remote.JMXServiceURL;
 
-/** The ring as each node sees it, which is what {@code nodetool status} prints. */
+/** Each node's view of the ring, as {@code nodetool status} prints it. */
 final class Ring {
   private static final long pollMs = 200;
 
   private Ring() {}
 
-  /** Returns when every node sees all nodes up and normal (UN), and throws when that takes longer. */
+  /** Waits until every node sees all nodes as up and normal (UN). Throws on timeout. */
   static void awaitWhole(List<Integer> jmxPorts, Duration most) throws InterruptedException {
     long giveUpAt = System.nanoTime() + most.toNanos();
     for (int port : jmxPorts) {
@@ -29,7 +29,7 @@ final class Ring {
     }
   }
 
-  /** What is not well yet in the eyes of one node, or null. */
+  /** Returns the problem in one node's view of the ring, or null if there is none. */
   private static String seenBy(int jmxPort, int nodes) {
     String url = "service:jmx:rmi:///jndi/rmi://127.0.0.1:" + jmxPort + "/jmxrmi";
     try (JMXConnector connector = JMXConnectorFactory.connect(new JMXServiceURL(url))) {
@@ -40,10 +40,10 @@ final class Ring {
               + count(beans, "LeavingNodesWithPort")
               + count(beans, "MovingNodesWithPort");
       if (live == nodes && moving == 0) return null;
-      return "the node of JMX port " + jmxPort + " sees " + live + " nodes up and " + moving
-          + " of them not normal, of " + nodes;
+      return "the node on JMX port " + jmxPort + " sees " + live + " nodes up and " + moving
+          + " not in the normal state, out of " + nodes;
     } catch (IOException | JMException error) {
-      return "the node of JMX port " + jmxPort + " does not tell its ring: " + error;
+      return "could not read the ring from the node on JMX port " + jmxPort + ": " + error;
     }
   }
 

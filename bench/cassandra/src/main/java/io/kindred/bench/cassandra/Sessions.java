@@ -11,7 +11,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** Sessions of the driver, by how many connections they have; each is kept until the end. */
+/** A cache of driver sessions, keyed by connection count. */
 final class Sessions implements AutoCloseable {
   private static final String datacenter = "datacenter1";
   private static final String createKeyspace =
@@ -22,10 +22,13 @@ final class Sessions implements AutoCloseable {
   private static final String put = "INSERT INTO bench.records (key, value) VALUES (?, ?)";
   private static final String get = "SELECT value FROM bench.records WHERE key = ?";
 
-  /** A busy machine takes its time: an operation that is late is slow, and not failed. */
+  /** Generous, so that a late operation on a busy machine counts as slow instead of failed. */
   private static final Duration answerWaitMax = Duration.ofSeconds(10);
 
-  /** More than is ever in flight on one connection; the driver refuses what is beyond. */
+  /**
+   * Higher than any load's concurrency per connection. The driver rejects requests beyond this
+   * limit.
+   */
   private static final int inFlightMax = 8_192;
 
   private final List<InetSocketAddress> nodes;
@@ -35,14 +38,19 @@ final class Sessions implements AutoCloseable {
     this.nodes = nodes;
   }
 
-  /** Three copies of each key, one on each node. All else is as Cassandra has it. */
+  /**
+   * Creates the table with one replica on each of the three nodes, and default settings otherwise.
+   */
   void createTable() {
     CqlSession session = session(nodes.size());
     session.execute(SimpleStatement.newInstance(createKeyspace).setTimeout(answerWaitMax));
     session.execute(SimpleStatement.newInstance(createTable).setTimeout(answerWaitMax));
   }
 
-  /** One operation at one level, prepared. {@code connections} are spread over the nodes evenly. */
+  /**
+   * Prepares one operation at one level. The {@code connections} are spread evenly across the
+   * nodes.
+   */
   Records open(int connections, boolean puts, String level) {
     CqlSession session = session(connections);
     SimpleStatement statement =
