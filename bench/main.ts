@@ -305,7 +305,7 @@ await program.parseAsync();
 
 function measuring(name: string, description: string, options: { isDefault?: boolean } = {}): Command {
   return common(program.command(name, options).description(description))
-    .option('--quick', 'one round of short windows, for a first look')
+    .option('--quick', 'run one round with short windows, for a rough result')
     .option('--rounds <count>', 'number of interleaved rounds to take the median of', count(100))
     .option('length of each measurement window', 'length of a window', seconds);
 }

@@ -1,11 +1,11 @@
-# An image of Kindred. Build it in the root of a checkout:
+# Build the Kindred image from the repository root:
 #   docker build -f deploy/Dockerfile -t kindred:0.3.0 .
 
 FROM node:24-trixie-slim AS package
 WORKDIR /checkout
 COPY . .
 RUN npm ci --ignore-scripts && npm pack --pack-destination /tmp
-# The package beside the dependencies that the lock file names.
+# Install the package together with the dependencies from the lock file.
 WORKDIR /opt/kindred
 RUN tar -xzf /tmp/kindred-db-*.tgz --strip-components=1 \
   && cp /checkout/package-lock.json /checkout/.npmrc . \
@@ -17,7 +17,7 @@ RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/kindred kindred \
   && ln -s /opt/kindred/bin/kindred.js /usr/local/bin/kindred
 COPY --from=package /opt/kindred /opt/kindred
 
-# A folder in the volume, so that a node can set outdated data aside.
+# Use a subdirectory of the volume, so that a node can quarantine outdated data next to it.
 ENV KINDRED_STORAGE_PATH=/var/lib/kindred/data \
   KINDRED_LISTEN_HOST=0.0.0.0 \
   UV_THREADPOOL_SIZE=8
@@ -25,7 +25,7 @@ VOLUME /var/lib/kindred
 EXPOSE 7400 7500 7600
 USER 10001:10001
 
-# bash asks the node: the image has no curl, and Node would take 15 times as much CPU time to start.
+# The check uses bash because the image has no curl, and starting Node would take 15 times as much CPU time.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/7600 && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3 && read -r _ status _ <&3 && [[ $status == 200 ]]"]
 ENTRYPOINT ["kindred"]
 CMD ["server"]

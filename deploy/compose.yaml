@@ -1,4 +1,4 @@
-# Three nodes on one machine, to try out the image. From the root of a checkout:
+# Three nodes on one machine, to try out the image. From the repository root:
 #   docker compose -f deploy/compose.yaml up --build --detach --wait
 #   docker compose -f deploy/compose.yaml exec n1 kindred status
 name: kindred
@@ -10,7 +10,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   environment:
     KINDRED_CLUSTER_ID: compose
-    # The names of the services are the names of their hosts.
+    # Each service name is also its host name.
     KINDRED_MEMBERS: '[{ id: n1, host: n1 }, { id: n2, host: n2 }, { id: n3, host: n3 }]'
   restart: unless-stopped
   # The node drains for 10 s (timeouts.drain_ms) and closes its store within 5 s.

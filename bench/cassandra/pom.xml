@@ -9,7 +9,7 @@
   <version>0.1.0</version>
 
   <name>Cassandra for the bench of Kindred</name>
-  <description>Gathers Cassandra and its driver, and compiles the load that is sent to it.</description>
+  <description>Downloads Cassandra and its driver, and compiles the load generator.</description>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
@@ -17,7 +17,7 @@
 
     <cassandra.version>5.0.8</cassandra.version>
     <driver.version>4.19.4</driver.version>
-    <!-- That of the other netty jars of Cassandra: the driver would bring a newer one of this alone. -->
+    <!-- Matches Cassandra's other Netty jars. The driver would otherwise pull in a newer version of just one of them. -->
     <netty.version>4.1.130.Final</netty.version>
   </properties>
 
@@ -58,7 +58,7 @@
         <configuration>
           <showWarnings>true</showWarnings>
           <compilerArgs>
-            <!-- Manifests of Cassandra's jars name jars that are not there. -->
+            <!-- The manifests of Cassandra's jars refer to jars that don't exist. -->
             <arg>-Xlint:all,-path</arg>
             <arg>-Werror</arg>
             <arg>-proc:none</arg>

@@ -4,5 +4,5 @@ description: A Dynamo-style key-value store for gRPC
 type: application
 version: 0.3.0
 appVersion: 0.3.0
-# For the pause before a pod stops.
+# Required for the preStop sleep action.
 kubeVersion: '>=1.30.0-0'

@@ -1,35 +1,35 @@
 image:
-  # Where you have pushed the image that deploy/Dockerfile makes.
+  # The repository to which you pushed the image built from deploy/Dockerfile.
   repository: kindred
-  # Default: the version that the chart was made for.
+  # Defaults to the chart's appVersion.
   tag: ''
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Nodes that the cluster begins with. The number and the zones cannot change once there are data.
+# The number of initial nodes. You can't change this number or the zones after the cluster has data.
 nodes: 3
 
 # Nodes that join the running cluster. They store nothing until you add them, and you must remove them from the cluster before you
 # lower this number. See docs/operating/deploying.md.
 addedNodes: 0
 
-# Values of the label topology.kubernetes.io/zone among which the nodes are divided evenly. Needed when there are more nodes than
-# copies of a key, so that no two copies are in one zone.
+# The values of the topology.kubernetes.io/zone label across which the nodes are divided evenly. Set this if there are more nodes
+# than replicas, so that no two replicas of a key share a zone.
 zones: []
 
 # How long all other members must have been ready before the controller restarts the next pod.
 minReadySeconds: 10
 
-# What kindred.yaml says, but for the members, which the chart writes. See docs/reference/configuration.md.
+# The contents of kindred.yaml, except for the members, which the chart generates. See docs/reference/configuration.md.
 config:
   cluster:
     id: kindred
     replication: 3
     partitions: 4096
 
-# With the name of a Secret that has tls.crt, tls.key and ca.crt, as cert-manager makes them, all ports speak TLS
-# (docs/operating/security.md). For a release "shop" in the namespace "stores" the certificate names *.shop-peers.stores.svc, which are
-# the nodes, and shop.stores.svc, which clients use. Further settings of TLS go below config.tls.
+# To enable TLS on all ports, name a Secret that contains tls.crt, tls.key and ca.crt, such as one from cert-manager
+# (docs/operating/security.md). For a release "shop" in the namespace "stores", the certificate must cover *.shop-peers.stores.svc for
+# the nodes and shop.stores.svc for clients. Other TLS settings go under config.tls.
 tls:
   secret: ''
 
@@ -41,13 +41,13 @@ extraVolumeMounts: []
 
 storage:
   size: 20Gi
-  # Default: that of the Kubernetes cluster. It should wait for the first consumer, so that the disk is in the zone of the pod.
+  # Defaults to the cluster's default class. It should use WaitForFirstConsumer, so that the disk is created in the pod's zone.
   storageClass: ''
   # The volume claim of an added node stays after you remove the node from the cluster, and you must delete it before you add the node
   # again. If false, the controller deletes it, even if the node was declared lost and its disk holds writes that no other node has.
   keepRemoved: true
 
-# A node uses about one core. A limit of CPU time would only make it slower.
+# A node uses about one core. A CPU limit would only slow it down.
 resources:
   requests:
     cpu: '1'
@@ -55,5 +55,5 @@ resources:
   limits:
     memory: 2Gi
 
-# Lets nodes share a machine. Only for trying out, because a lost machine then takes several copies with it.
+# Lets nodes share a machine. Use this only for testing, because losing one machine then loses several replicas.
 shareMachines: false

@@ -22,7 +22,7 @@ tests:
       - { series: 'kindred_tombstones{job="kindred", instance="a", state="overdue"}', values: '0x200' }
       - { series: 'kindred_tombstones{job="kindred", instance="a", state="indexed"}', values: '7x200' }
       - { series: 'kindred_requests_total{job="kindred", instance="a", code="OK"}', values: '0+6000x200' }
-      # Absent buckets and conflicts are no failures of the cluster.
+      # Missing buckets and conflicts are not cluster failures.
       - { series: 'kindred_requests_total{job="kindred", instance="a", code="FAILED_PRECONDITION"}', values: '0+600x200' }
       - { series: 'kindred_requests_total{job="kindred", instance="a", code="UNAVAILABLE"}', values: '0+1x200' }
     promql_expr_test:

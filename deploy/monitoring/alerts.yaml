@@ -105,7 +105,7 @@ groups:
             docs/operating/disaster-recovery.md.
 
       - alert: KindredHintsFillUp
-        # 80 % of the default of hints.bytes_max. Change it if you have set that.
+        # 80% of the default hints.bytes_max. Adjust this if you change that setting.
         expr: sum by (job, instance) (kindred_hints_bytes) > 0.8 * 1073741824
         for: 5m
         labels:

@@ -1,4 +1,4 @@
-/** Many kinds of fault, one after the other, each on a cluster of its own. */
+/** Runs several kinds of faults in sequence, each against a new cluster. */
 
 import { type ChaosRunOptions, type ChaosRunResult, runChaos } from './chaos-run.ts';
 import type { FaultKind } from './fault-kinds.ts';
@@ -9,12 +9,12 @@ import { RunDirectory } from './run-directory.ts';
 
 export interface CampaignHooks {
   readonly onLine: (line: string) => void;
-  /** Hears of the directory of the run that is under way, to remove it when the program is stopped. */
+  /** Receives the current run's directory, so that the caller can remove it if the program is interrupted. */
   readonly onDirectory: (directory: RunDirectory | undefined) => void;
   readonly onResult: (result: ChaosRunResult) => void;
 }
 
-/** What came of it. Kinds that this machine cannot do are skipped; a run that fails counts as a violation. */
+/** Skips faults that this machine doesn't support. A run that throws counts as a violation. */
 export async function runCampaign(
   options: ChaosOptions,
   missing: Missing,
@@ -71,7 +71,7 @@ export type Place =
   | { readonly kind: 'on'; readonly network: 'namespaces' | 'proxies' }
   | { readonly kind: 'nowhere'; readonly reason: string };
 
-/** On which network the kind runs on this machine, if on any. */
+/** Returns the network to use for a fault on this machine, or the reason that the fault can't run. */
 export function placeOf(
   kind: FaultKind,
   missing: Missing,

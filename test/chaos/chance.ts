@@ -1,8 +1,8 @@
-/** Choices of a chaos run. */
+/** Random choices for chaos runs. */
 
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 
-/** So many different ones of the items, in random order. */
+/** Returns `count` distinct items in random order. */
 export function pickSome<Item>(items: readonly Item[], count: number, random: SeededRandom): readonly Item[] {
   const left = [...items];
   const picked: Item[] = [];
@@ -12,7 +12,7 @@ export function pickSome<Item>(items: readonly Item[], count: number, random: Se
   return picked;
 }
 
-/** Two groups that together are all items, neither empty; the first is the smaller. */
+/** Splits the items into two non-empty groups, with the smaller group first. */
 export function split<Item>(
   items: readonly Item[],
   random: SeededRandom,

@@ -1,4 +1,4 @@
-/** Real nodes, each with its own address and its own disk, on a network that can be broken. */
+/** A cluster of real nodes, each with its own address and disk, on a network that supports fault injection. */
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,10 +10,10 @@ import type { ChaosNetwork } from './network.ts';
 import type { RunDirectory } from './run-directory.ts';
 
 const main = fileURLToPath(new URL('../../bin/kindred.js', import.meta.url));
-/** Every node has an address of its own, so all may use the same ports. */
+/** Every node has its own address, so they can all use the same ports. */
 export const CHAOS_PORTS = { client: 7400, peer: 7500, http: 7600 } as const;
 
-/** Beside much other work a node takes half a minute to start, and how long is nobody's promise here. */
+/** A node can take half a minute to start on a busy machine, and startup time is not under test. */
 const startWithinMs = 120_000;
 
 export const CHAOS_CLUSTER_ID = 'chaos';
@@ -22,13 +22,13 @@ export interface ChaosClusterOptions {
   readonly nodes: number;
   readonly engine: 'lsm' | 'btree';
   readonly disk: DiskKind;
-  /** Further knobs of all nodes, as `--set` takes them: `hints.bytes_max=0`. */
+  /** Additional settings for all nodes, in `--set` syntax, such as `hints.bytes_max=0`. */
   readonly settings?: readonly string[];
-  /** Whose program the nodes run first. Default: this checkout's. */
+  /** The checkout that the nodes run initially. Defaults to this one. */
   readonly checkout?: string;
-  /** Members and buckets are in a configuration file, as on most machines, and not in flags. */
+  /** Configures members and buckets with a file, as most deployments do, instead of flags. */
   readonly withFile?: boolean;
-  /** Further buckets, beside those that every cluster has. */
+  /** Buckets to create in addition to the standard ones. */
   readonly buckets?: readonly object[];
 }
 
@@ -46,7 +46,7 @@ export class ChaosCluster {
     this.#options = options;
   }
 
-  /** Starts all nodes and waits until every one reaches every other. */
+  /** Starts all nodes and waits until they can all reach each other. */
   static async start(
     directory: RunDirectory,
     network: ChaosNetwork,
@@ -63,12 +63,12 @@ export class ChaosCluster {
     return cluster;
   }
 
-  /** All that were ever made, by their numbers: also those that have left. */
+  /** All nodes by index, including those that have left. */
   get nodes(): readonly RealNode[] {
     return this.#nodes;
   }
 
-  /** Starts one more node, of this checkout. It waits until somebody adds it to the cluster. */
+  /** Starts another node from this checkout. The node waits to be added to the cluster. */
   async join(seed: RealNode): Promise<RealNode> {
     const number = this.#nodes.length;
     const own = ['--member', `${idOf(number)}@${this.network.memberHost(number)}`];
@@ -113,7 +113,7 @@ export class ChaosCluster {
     return this.#loopDisks[number] as LoopDisk;
   }
 
-  /** Starts the process of a node, with what it has on its disk. */
+  /** Starts a node's process with its existing data. */
   start(number: number): void {
     const node = this.node(number);
     node.start();
@@ -121,7 +121,7 @@ export class ChaosCluster {
     if (node.pid !== undefined) this.network.started(number, node.pid);
   }
 
-  /** Writes what the nodes have logged, its last part, into files. */
+  /** Saves the tail of each node's log to a file. */
   saveLogs(directory: string): void {
     for (const node of this.nodes) writeFileSync(join(directory, `${node.id}.log`), node.log);
   }
@@ -132,7 +132,7 @@ export class ChaosCluster {
   }
 }
 
-/** The flags that name members and buckets, or the file that does. */
+/** Returns the flags or configuration file that define the members and buckets. */
 function agreementOf(
   directory: RunDirectory,
   network: ChaosNetwork,
@@ -146,7 +146,7 @@ function agreementOf(
   }
   const members = numbers.map((node) => ({ id: idOf(node), host: network.memberHost(node) }));
   const path = join(directory.path, 'kindred.yaml');
-  // JSON is YAML, too.
+  // JSON is valid YAML.
   writeFileSync(path, JSON.stringify({ members, buckets }));
   return ['--config', path];
 }

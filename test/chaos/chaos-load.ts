@@ -1,7 +1,4 @@
-/**
- * The load on a cluster in a chaos run, and the judgement of what it saw: the clients and the checkers of the simulator, over
- * sockets.
- */
+/** Runs the simulator's clients against a real cluster, and checks their history with the simulator's checkers. */
 
 import { systemEnv } from '../../src/env/system-env.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
@@ -29,14 +26,14 @@ export interface LoadCounts {
   readonly readsFailed: number;
 }
 
-/** What contradicts the contract, a sentence each. */
+/** Contract violations, one sentence each. */
 export interface Findings {
   readonly lost: readonly string[];
   readonly untrue: readonly string[];
   readonly other: readonly string[];
 }
 
-/** With all that is known of the keys in question. */
+/** The findings, plus the full history of the affected keys. */
 export interface Assessment extends Findings {
   readonly evidence: readonly KeyHistory[];
 }
@@ -44,15 +41,17 @@ export interface Assessment extends Findings {
 export interface ChaosLoadOptions {
   readonly clusterId: string;
   readonly random: SeededRandom;
-  /** Of each client between two operations. */
+  /** Each client's pause between operations. */
   readonly pauseMs?: number;
-  /** The array of nodes changes, and with it the owners of keys. It is looked at for each round, and at the end. Default false. */
+  /**
+   * True if the node array changes, which moves keys. The array is then reread for each round and at the end. Defaults to false.
+   */
   readonly membersChange?: boolean;
-  /** Whether the cluster has the linearizable bucket of the workload, and clients use it. */
+  /** True if the cluster has the workload's linearizable bucket and clients should use it. */
   readonly linearizable?: boolean;
 }
 
-/** All processes have the clock of this machine, and clients round to milliseconds. */
+/** All processes share this machine's clock, and clients round to milliseconds. */
 const clockErrorMs = 50;
 const ledgersPerRound = 3;
 const connectionSets = 3;
@@ -74,14 +73,14 @@ export class ChaosLoad {
   readonly #pauseMs: number | undefined;
   readonly #membersChange: boolean;
   readonly #linearizable: boolean;
-  /** The ids of all that were ever members. */
+  /** The IDs of all current and former members. */
   readonly #members = new Set<string>();
   readonly #recorder: HistoryRecorder;
   readonly #memoryLosses: MemoryLoss[] = [];
-  /** Answers that no correct server gives, and at which a client gave up. */
+  /** Invalid responses that made a client give up. */
   readonly #senseless: string[] = [];
   #transports: GrpcTransport[] = [];
-  /** What the clients of this round send through. */
+  /** The transports for this round's clients. */
   #sets: readonly ClientTransport[][] = [];
   #clients: readonly Runnable[] = [];
   #running: Promise<unknown> = Promise.resolve();
@@ -95,7 +94,7 @@ export class ChaosLoad {
     this.#recorder = new HistoryRecorder({ clock: this.#env.clock, clusterId: options.clusterId });
   }
 
-  /** What has ended so far. Final reads are not counted. */
+  /** Counts of the operations completed so far, excluding the final reads. */
   get counts(): LoadCounts {
     const counts = { acknowledged: 0, unknown: 0, notApplied: 0, readsDone: 0, readsFailed: 0 };
     for (const { attempts } of this.#recorder.keys()) {
@@ -113,15 +112,15 @@ export class ChaosLoad {
     return counts;
   }
 
-  /** How many keys have been written or read. */
+  /** The number of keys that have been written or read. */
   get keys(): number {
     return this.#recorder.keys().length;
   }
 
-  /** Starts the clients of a round, after those of the round before have ended. */
+  /** Waits for the previous round's clients to finish, then starts new ones. */
   async startRound(round: number): Promise<void> {
     await this.stop();
-    // Each with a connection of its own would be a storm of dialling when nodes die, which takes the time of starting them.
+    // Share connections. Otherwise a node failure would cause a reconnect storm that slows down the node's restart.
     const sets = Array.from({ length: connectionSets }, () => this.#connections());
     this.#sets = sets;
     const dependencies = (index: number): WorkloadClientDependencies => ({
@@ -144,12 +143,12 @@ export class ChaosLoad {
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 
-  /** The clients of this round send to one more node. */
+  /** Adds a node to the endpoints of this round's clients. */
   reach(node: RealNode): void {
     for (const set of this.#sets) set.push(this.#connection(node));
   }
 
-  /** Ends all clients after what each is at. */
+  /** Stops all clients after their current operations. */
   async stop(): Promise<void> {
     for (const client of this.#clients) client.stop();
     await this.#running;
@@ -159,19 +158,19 @@ export class ChaosLoad {
     this.#clients = [];
   }
 
-  /** A machine lost power, and what was not fsynced. */
+  /** Records that a node lost power, along with any writes that it had not fsynced. */
   lostUnsynced(node: RealNode): void {
     this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'unsynced' });
   }
 
-  /** A node and its disk are gone for good. */
+  /** Records that a node and its disk are permanently lost. */
   lostDisk(node: RealNode): void {
     this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'everything' });
   }
 
   /**
-   * Waits until hints are delivered, reads every key at ALL through every node, and has the checkers judge. The load has
-   * stopped, and nothing is broken.
+   * Waits for hints to be delivered, reads every key at ALL through every node, and runs the checkers. The load must have stopped
+   * and all faults must have ended.
    */
   async check(): Promise<Assessment> {
     const other: string[] = [];
@@ -179,13 +178,13 @@ export class ChaosLoad {
     const restless = resourcesAtRest(await this.#nodesAtRest());
     if (restless.length > 0) {
       const why = restless.map(({ message }) => message).join('; ');
-      other.push(`no rest ${restWithinMs} ms after the load: ${why}`);
+      other.push(`nodes are not idle ${restWithinMs} ms after the load: ${why}`);
     }
     const transports = this.#connections();
     const dependencies = { env: this.#env, recorder: this.#recorder, transports };
     const unread = await finalReads(this.#recorder.keys(), dependencies, { withinMs: finalReadsWithinMs });
     for (const { bucket, key, node } of unread)
-      other.push(`${bucket}/${key} is not to be read at ALL through ${node}`);
+      other.push(`${bucket}/${key} cannot be read at ALL through ${node}`);
     const resting = await this.#nodesAtRest();
     const run: RunHistory = {
       keys: await this.#keyHistories(other),
@@ -227,13 +226,13 @@ export class ChaosLoad {
   readonly #noteSenseless = (error: unknown): void => {
     const atMs = Math.round(this.#nowMs());
     this.#senseless.push(
-      `an answer made no sense at ${atMs} ms: ${error instanceof Error ? error.message : error}`,
+      `invalid response at ${atMs} ms: ${error instanceof Error ? error.message : error}`,
     );
   };
 
   /**
-   * The nodes when none has anything under way, or as they are after the time. Now and then one is always being compared with
-   * another, so a single look may find a call that is no leak.
+   * Polls until no node has work in flight, and returns the last sample on timeout. Anti-entropy runs periodically, so a single
+   * sample could mistake one of its calls for a leak.
    */
   async #nodesAtRest(): Promise<readonly RestingNode[]> {
     let seen: readonly RestingNode[] = [];
@@ -242,7 +241,7 @@ export class ChaosLoad {
       return resourcesAtRest(seen).length === 0;
     };
     await until(atRest, restWithinMs).catch((error: unknown) => {
-      // Nobody was heard: that is no rest.
+      // No node responded, which doesn't count as idle.
       if (seen.length === 0) throw error;
     });
     return seen;
@@ -257,7 +256,7 @@ export class ChaosLoad {
     );
   }
 
-  /** `wrong` is told of keys whose replicas do not say what they hold; these are left out. */
+  /** Skips keys whose replicas can't be inspected, and reports them in `wrong`. */
   async #keyHistories(wrong: string[]): Promise<readonly KeyHistory[]> {
     const keys = this.#recorder.keys();
     const histories: KeyHistory[] = [];
@@ -271,10 +270,10 @@ export class ChaosLoad {
           failures++;
         } else histories.push(one);
       }
-      // Each takes until its time-out, and more would say no more.
+      // Each failure waits for a timeout, and more failures would add no information.
       if (failures >= inspectionFailuresMax) {
         wrong.push(
-          `the last ${keys.length - histories.length - failures} keys were not inspected, nor judged`,
+          `the last ${keys.length - histories.length - failures} keys were not inspected or checked`,
         );
         break;
       }
@@ -290,7 +289,7 @@ export class ChaosLoad {
         const replicas = await storedReplicas(through, { bucket, key });
         const primaries = replicas.map(({ node }) => node);
         const conflictPolicy = conflictPolicyOf(bucket);
-        // Any of the others may have owned the key before.
+        // Any other node may have been a replica of the key earlier.
         const formerReplicas = this.#membersChange
           ? [...this.#members].filter((id) => !primaries.includes(id))
           : undefined;
@@ -312,14 +311,14 @@ export class ChaosLoad {
   }
 }
 
-/** The request that asks for the gauges is under way itself. */
+/** Subtracts the request that reads the gauges, which is itself in flight. */
 function withoutTheQuery(gauges: Readonly<Record<string, number>>): Readonly<Record<string, number>> {
   return gauges['requests_in_flight'] === 1
     ? { ...gauges, requests_in_flight: 0, request_bytes_in_flight: 0 }
     : gauges;
 }
 
-/** Which promise a checker is about. All that are not named are about neither. */
+/** Maps checkers to the guarantee that they cover. Findings from other checkers count as `other`. */
 const promiseOf: ReadonlyMap<string, 'lost' | 'untrue'> = new Map([
   ['acknowledged-not-lost', 'lost'],
   ['error-reports', 'untrue'],
@@ -330,7 +329,7 @@ function sorted(violations: readonly Violation[]): Findings {
   const findings = { lost: [] as string[], untrue: [] as string[], other: [] as string[] };
   const told = new Set<string>();
   for (const { checker, bucket, key, message, attempts } of violations) {
-    // A write that is gone is missed by every read after it: once is enough to count it.
+    // Every later read misses a lost write, so count it only once.
     const subject = `${checker} ${bucket}/${key} ${attempts[0] ?? message}`;
     if (told.has(subject)) continue;
     told.add(subject);

@@ -1,4 +1,7 @@
-/** One kind of fault against one cluster under load: rounds of fault, end of the fault, full service; then the judgement. */
+/**
+ * Runs one kind of fault against a cluster under load. Each round injects the fault, ends it and waits for full service. The
+ * checkers run after the last round.
+ */
 
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,9 +20,9 @@ import type { ChaosNetwork } from './network.ts';
 import { pause } from './program.ts';
 import type { RunDirectory } from './run-directory.ts';
 
-/** What was promised. */
+/** The guaranteed recovery time. */
 export const FULL_SERVICE_WITHIN_MS = 10_000;
-/** So long it is waited for, to tell by how much the promise was broken. */
+/** Longer than the guarantee, so that a violation shows how late the recovery was. */
 const fullServiceAwaitedMs = 60_000;
 const calmMs = 1_000;
 const progressEveryMs = 5_000;
@@ -32,7 +35,7 @@ export interface ChaosRunOptions {
   readonly rounds: number;
   readonly faultMs: number;
   readonly seed: number;
-  /** Hears a line at a time what is going on. */
+  /** Receives progress messages. */
   readonly onLine: (line: string) => void;
 }
 
@@ -42,20 +45,20 @@ export interface ChaosRunResult extends LoadCounts, Findings {
   readonly network: string;
   readonly rounds: number;
   readonly seconds: number;
-  /** From the end of each fault. */
+  /** The time from the end of each fault until full service. */
   readonly fullServiceMs: readonly number[];
-  /** After each kill of one node: how long a key that it coordinated was not written, the longest. */
+  /** For each single-node kill, the longest time that a key coordinated by that node was unwritable. */
   readonly unavailableMs: readonly number[];
-  /** Where logs and findings are, if something is wrong. */
+  /** The directory with logs and findings, if there was a violation. */
   readonly report: string | undefined;
 }
 
-/** True when every promise was kept. */
+/** Returns true if no guarantee was violated. */
 export function isSound(result: ChaosRunResult): boolean {
   return result.lost.length + result.untrue.length + result.other.length === 0;
 }
 
-/** Ends after the round in which full service did not come back. */
+/** Stops early if full service doesn't return after a round. */
 export async function runChaos(directory: RunDirectory, options: ChaosRunOptions): Promise<ChaosRunResult> {
   const { kind, engine, nodes, rounds, faultMs, onLine } = options;
   const random = new SeededRandom(options.seed);
@@ -166,7 +169,7 @@ function worldOf(
     over: () => performance.now() >= overAtMs,
     tell: (sentence) => say(`  ${sentence}`),
     wrong(sentence) {
-      say(`  WRONG: ${sentence}`);
+      say(`  VIOLATION: ${sentence}`);
       wrong.push(sentence);
     },
     async kill(node) {
@@ -177,7 +180,7 @@ function worldOf(
   };
 }
 
-/** Tells the throughput from time to time, until the returned function is called. */
+/** Prints the throughput periodically until the returned function is called. */
 function tellProgress(load: ChaosLoad, say: (line: string) => void): () => void {
   let before = load.counts;
   let beforeMs = performance.now();
@@ -198,7 +201,7 @@ function tellProgress(load: ChaosLoad, say: (line: string) => void): () => void 
   return () => clearInterval(timer);
 }
 
-/** Keeps what a person needs to find the cause. Returns where. */
+/** Saves the logs and findings for debugging, and returns their directory. */
 function saveReport(cluster: ChaosCluster, result: ChaosRunResult, evidence: readonly KeyHistory[]): string {
   const path = mkdtempSync(join(tmpdir(), `kindred-report-${result.kind}-`));
   cluster.saveLogs(path);

@@ -1,4 +1,4 @@
-/** Faults of disks: full, failing at fsync, and without what was not fsynced when the power failed. */
+/** Disk faults: a full disk, fsync errors, and power failures that lose unsynced writes. */
 
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import { pickSome } from './chance.ts';
@@ -13,7 +13,7 @@ export const diskFaults: readonly FaultKind[] = [
     disk: 'small',
     needs: ['mount'],
     name: 'disk-full',
-    describes: 'the disk of one node fills up; it has to stop and say so; there is room again at the end',
+    describes: "one node's disk fills up; the node must stop and report it; space is freed at the end",
     async inject(world) {
       const victim = world.random.below(world.cluster.nodes.length);
       const disk = world.cluster.smallDisk(victim);
@@ -33,7 +33,7 @@ export const diskFaults: readonly FaultKind[] = [
     needs: ['strace'],
     name: 'fsync-error',
     describes:
-      'fsync fails on one node, always or, as Linux does, the first time only; it has to stop and say so',
+      'fsync fails on one node, either always or only once (as on Linux); the node must stop and report it',
     async inject(world) {
       const victim = world.random.below(world.cluster.nodes.length);
       const which = world.random.pick(['all', 'first'] as const);
@@ -55,7 +55,7 @@ export const diskFaults: readonly FaultKind[] = [
     disk: 'loop',
     needs: ['mount', 'loop'],
     name: 'power-loss-one',
-    describes: 'one or two nodes lose power, and all that was not fsynced; several times',
+    describes: 'one or two nodes repeatedly lose power and all unsynced writes',
     inject: (world) => losePower(world, () => world.random.between(1, 2)),
   },
   {
@@ -63,7 +63,7 @@ export const diskFaults: readonly FaultKind[] = [
     disk: 'loop',
     needs: ['mount', 'loop'],
     name: 'power-loss-all',
-    describes: 'all nodes lose power at once, and all that was not fsynced; several times',
+    describes: 'all nodes repeatedly lose power and all unsynced writes at the same time',
     inject: (world) => losePower(world, () => world.cluster.nodes.length),
   },
 ];
@@ -74,7 +74,7 @@ async function losePower(world: FaultWorld, count: () => number): Promise<() => 
     await world.sleep(world.random.between(2_000, 8_000));
     const victims = pickSome(numbers, count(), world.random);
     world.tell(`${victims.map((victim) => `n${victim + 1}`).join(' ')}: power lost`);
-    // At one instant: no copy may be older than an acknowledgement that another node gave meanwhile.
+    // Pause all victims first, so that no disk image is older than an acknowledgment from another victim.
     for (const victim of victims) world.cluster.node(victim).signal('SIGSTOP');
     await Promise.all(victims.map((victim) => world.cluster.loopDisk(victim).copyImage()));
     await Promise.all(victims.map((victim) => world.cluster.node(victim).kill('SIGKILL')));
@@ -90,7 +90,7 @@ async function losePower(world: FaultWorld, count: () => number): Promise<() => 
   }
 }
 
-/** Waits until the node has ended by itself, if it comes to that before the fault is over. */
+/** Waits for the node to stop itself, until the fault ends. */
 async function expectFailStop(world: FaultWorld, victim: number, advice: RegExp): Promise<void> {
   const node = world.cluster.node(victim);
   let code: number | string | undefined;
@@ -99,12 +99,12 @@ async function expectFailStop(world: FaultWorld, victim: number, advice: RegExp)
   });
   while (code === undefined && !world.over()) await world.sleep(50);
   if (code === undefined) {
-    // Legal if it needed nothing of the disk that failed; under load that would be strange.
-    world.wrong(`${node.id} went on for ${world.faultMs} ms with a disk that fails`);
+    // This would be legal if the node never used the failed disk, but that is implausible under load.
+    world.wrong(`${node.id} kept running for ${world.faultMs} ms with a failing disk`);
     return;
   }
-  if (code !== SERVER_EXIT.storage) world.wrong(`${node.id} ended with ${code} when its disk failed`);
-  if (!advice.test(node.log)) world.wrong(`${node.id} did not say what to do about its disk`);
+  if (code !== SERVER_EXIT.storage) world.wrong(`${node.id} exited with ${code} when its disk failed`);
+  if (!advice.test(node.log)) world.wrong(`${node.id} did not log advice about its disk`);
   world.tell(`${node.id} has stopped`);
 }
 

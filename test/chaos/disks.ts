@@ -1,4 +1,4 @@
-/** Disks that a chaos run may break: one for each node, of a kind that allows the fault. */
+/** Per-node disks that support fault injection. */
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,35 +6,31 @@ import { runProgram } from './program.ts';
 import type { RunDirectory } from './run-directory.ts';
 
 /**
- * `plain`: a directory of this machine. `small`: a file system in memory that can be filled up. `loop`: ext4 on an image
- * file, of which the bytes that survive a power cut can be copied.
+ * `plain` is an ordinary directory. `small` is a tmpfs that can be filled up. `loop` is ext4 on an image file, which can be copied
+ * to capture the bytes that would survive a power failure.
  */
 export type DiskKind = 'plain' | 'small' | 'loop';
 
-/** The disk of one node. */
 export interface NodeDisk {
   /** The node's data directory. */
   readonly data: string;
 }
 
 export interface SmallDisk extends NodeDisk {
-  /** Takes all that is left of it. */
+  /** Uses up all free space. */
   fill(): void;
-  /** Gives that back. */
+  /** Frees the space that `fill` used. */
   makeRoom(): void;
 }
 
 export interface LoopDisk extends NodeDisk {
-  /**
-   * Sets aside what is on the disk now: what was written and not fsynced is only in memory, and not part of it. Nothing may
-   * be writing.
-   */
+  /** Snapshots the disk. Unsynced writes are only in memory, so the snapshot omits them. No process may be writing. */
   copyImage(): Promise<void>;
-  /** Continues with the copy, as a machine does after a power cut. Nothing may have files open. */
+  /** Mounts the snapshot, like a machine that reboots after a power failure. No process may have files open. */
   continueWithCopy(): Promise<void>;
 }
 
-/** Small enough to fill at once, large enough for the load with all the files that compaction keeps. */
+/** Small enough to fill instantly, but large enough for the load and for compaction's temporary files. */
 const smallDiskMegabytes = 128;
 const imageMegabytes = 256;
 
@@ -55,7 +51,7 @@ export async function smallDisk(directory: RunDirectory, node: string): Promise<
 
 export async function loopDisk(directory: RunDirectory, node: string): Promise<LoopDisk> {
   const path = directory.below('loop', node);
-  // In memory: five images are copied while all nodes stand still.
+  // Keep the images in memory, because all nodes are paused while five of them are copied.
   await runProgram('mount', '-t', 'tmpfs', '-o', `size=${4 * imageMegabytes}m`, 'tmpfs', path);
   let generation = 0;
   const image = (): string => join(path, `image-${generation}`);
@@ -64,13 +60,13 @@ export async function loopDisk(directory: RunDirectory, node: string): Promise<L
   writeFileSync(image(), '');
   await runProgram('truncate', '--size', `${imageMegabytes}M`, image());
   await runProgram('mkfs.ext4', '-q', '-F', image());
-  // The kernel writes back by itself as rarely as can be: what nobody fsynced is to be lost.
+  // Minimize the kernel's background writeback, so that unsynced writes really are lost.
   const mount = (): Promise<string> => runProgram('mount', '-o', 'loop,noatime,commit=300', image(), mounted);
   await mount();
   return {
     data: join(mounted, 'data'),
     async copyImage() {
-      // Reads the image file past the file system that is mounted from it.
+      // Reads the image file directly, bypassing the mounted file system.
       await runProgram('cp', '--sparse=always', image(), join(path, `image-${generation + 1}`));
     },
     async continueWithCopy() {

@@ -1,4 +1,4 @@
-/** A disk whose fsync fails: strace answers the system call in its place. */
+/** Injects fsync errors with strace. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,10 +8,10 @@ import type { RunDirectory } from './run-directory.ts';
 
 const calls = 'fsync,fdatasync,msync,sync_file_range';
 
-/** `first`: the kernel reports an error once, and then says that all is well although the pages are gone. */
+/** With `first`, fsync fails once and then reports success even though the pages are lost. */
 export type FailingFsyncs = 'all' | 'first';
 
-/** From the return on, fsyncs of the process fail. */
+/** Makes the process's fsync calls fail from the time that this function returns. */
 export async function failFsync(
   directory: RunDirectory,
   pid: number,

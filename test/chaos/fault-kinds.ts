@@ -1,6 +1,6 @@
 /**
- * The kinds of fault that a chaos run knows. To add one, write it down beside its like and name it here. Take chance and time from `world`
- * only. Prove that it works: look at the throughput while it lasts, and remove the defence that it tests.
+ * The list of all chaos faults. To add a fault, define it next to similar ones and list it here. Use only `world` for randomness
+ * and time. To prove that the fault works, check its effect on throughput, and remove the defense that it tests.
  */
 
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -12,42 +12,42 @@ import type { Ability } from './machine.ts';
 import { networkFaults } from './network-faults.ts';
 import { processFaults } from './process-faults.ts';
 
-/** What a fault may do, and has to say. */
+/** The environment in which a fault runs. */
 export interface FaultWorld {
   readonly cluster: ChaosCluster;
   readonly random: SeededRandom;
   /** How long the fault lasts. */
   readonly faultMs: number;
-  /** Resolves after the time, or when the fault is over if that is sooner. */
+  /** Resolves after `ms` or when the fault is over, whichever comes first. */
   sleep(ms: number): Promise<void>;
-  /** True from `faultMs` after the begin. */
+  /** Returns true once `faultMs` has elapsed. */
   over(): boolean;
-  /** Tells what is being done, for a person. */
+  /** Prints a progress message. */
   tell(sentence: string): void;
-  /** A promise of the store was broken, in a way that no client can see. */
+  /** Reports a violation that clients can't observe. */
   wrong(sentence: string): void;
-  /** kill -9 of one node while the others are up: how long its keys cannot be written is measured. */
+  /** Kills one node with SIGKILL while the others are up, and measures how long its keys are unwritable. */
   kill(node: number): Promise<void>;
-  /** The node has lost what it had not fsynced. */
+  /** Records that the node lost its unsynced writes. */
   lostUnsynced(node: number): void;
 }
 
 export interface FaultKind {
   readonly name: string;
-  /** For `--list`. */
+  /** The description for `--list`. */
   readonly describes: string;
-  /** Faults of the disk depend on the engine, and run with both. */
+  /** True for disk faults, which depend on the engine and run with both. */
   readonly eachEngine: boolean;
-  /** `either`: in namespaces if they can be made. */
+  /** `either` uses namespaces if they are available. */
   readonly network: 'namespaces' | 'proxies' | 'either';
   readonly disk: DiskKind;
-  /** Kills one node at a time, by `world.kill`: then it is measured how long its keys cannot be written. */
+  /** True if the fault kills one node at a time with `world.kill`, which measures availability. */
   readonly killsOne?: boolean;
-  /** Beyond what network and disk need. */
+  /** Requirements in addition to those of the network and the disk. */
   readonly needs: readonly Ability[];
   /**
-   * Breaks something, for about `faultMs`, and returns what ends the fault. The time to full service counts from that call:
-   * starting processes again is part of it.
+   * Injects the fault for about `faultMs`, and returns a function that ends it. Recovery time is measured from the call to that
+   * function, so it includes restarting processes.
    */
   inject(world: FaultWorld): Promise<() => Promise<void>>;
 }

@@ -1,10 +1,10 @@
-/** Full service: every node takes writes and reads at QUORUM, for every key. */
+/** Full service means that every node accepts QUORUM reads and writes for every key. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { pause } from './program.ts';
 
-/** Spread over the ring: with five nodes and three copies there are ten sets of replicas, and each holds some. */
+/** Enough keys to cover all ten replica sets of a five-node cluster with three replicas. */
 const probes = Array.from({ length: 100 }, (_, index) => Buffer.from(`probe/${index}`));
 const attemptMs = 1_000;
 const betweenMs = 50;
@@ -13,7 +13,7 @@ export type ServiceSeen =
   | { readonly kind: 'full'; readonly afterMs: number }
   | { readonly kind: 'not-full'; readonly reason: string };
 
-/** Waits until a whole sweep through every node has succeeded, and tells how long that took. */
+/** Waits until every probe succeeds through every node, and returns how long that took. */
 export async function fullService(nodes: readonly RealNode[], withinMs: number): Promise<ServiceSeen> {
   const fromMs = performance.now();
   const deadlineMs = fromMs + withinMs;
@@ -32,7 +32,7 @@ export async function fullService(nodes: readonly RealNode[], withinMs: number):
   return lacking ?? { kind: 'full', afterMs: performance.now() - fromMs };
 }
 
-/** What the node did not do, or `undefined`. */
+/** Returns a description of the node's failure, or `undefined` if all probes succeeded. */
 async function missingService(node: RealNode): Promise<string | undefined> {
   const strength = {
     $case: 'consistency',
@@ -66,5 +66,5 @@ async function failures(
     count++;
     if (status !== undefined) failed ??= status.message;
   }
-  return failed ?? (count === probes.length ? undefined : `${count} of ${probes.length} were answered`);
+  return failed ?? (count === probes.length ? undefined : `${count} of ${probes.length} got a response`);
 }

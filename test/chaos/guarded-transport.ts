@@ -1,11 +1,11 @@
 /**
- * A transport whose listeners may throw: where an answer makes no sense (a context that is damaged, say), the run goes on and
- * says so at the end.
+ * A transport that catches errors from its listeners. An invalid response, such as a corrupt context, is then reported at the end
+ * instead of aborting the run.
  */
 
 import type { ClientTransport } from '../workload/client-transport.ts';
 
-/** `onSenseless` hears of every error that a listener of a stream threw. The item counts as one that never came. */
+/** Passes every error that a stream listener throws to `onSenseless`, and treats the item as never received. */
 export function guardedTransport(
   transport: ClientTransport,
   onSenseless: (error: unknown) => void,

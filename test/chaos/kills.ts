@@ -1,6 +1,6 @@
 /**
- * kill -9 of single nodes, and what clients notice of it: how long the keys that the node coordinated cannot be written at QUORUM,
- * by clients that go to another node at once.
+ * Kills single nodes and measures how long the keys that they coordinated are unwritable at QUORUM, for clients that fail over
+ * immediately.
  */
 
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
@@ -10,18 +10,17 @@ import type { ChaosCluster } from './chaos-cluster.ts';
 interface Kill {
   readonly node: number;
   readonly atMs: number;
-  /** Every other node was in service: what then cannot be written is this node's doing. */
+  /** True if all other nodes were serving, so any unavailability is due to this kill. */
   readonly alone: boolean;
 }
 
-/** Keys that a killed node coordinated are written at QUORUM again after this, through the other nodes. */
+/** The deadline for a killed node's keys to be writable at QUORUM through the other nodes. */
 const writtenAgainWithinMs = 2_000;
-/** So long after a kill gaps are looked for. */
+/** How long to look for write gaps after a kill. */
 const lookedAtMs = 10_000;
 
-/** All kills of a run. */
 export class Kills {
-  /** After each kill while all others were in service: the longest time that one of the node's keys was not written. */
+  /** The longest time that any of the node's keys was unwritable, for each kill while all other nodes were serving. */
   readonly unavailableMs: number[] = [];
   readonly #cluster: ChaosCluster;
   #probe: AvailabilityProbe | undefined;
@@ -31,14 +30,14 @@ export class Kills {
     this.#cluster = cluster;
   }
 
-  /** Begins to write. */
+  /** Starts writing. */
   async startRound(): Promise<void> {
     this.#probe = new AvailabilityProbe(this.#cluster.nodes);
     this.#kills = [];
     await this.#probe.start();
   }
 
-  /** Kills the node, and returns when the process is gone. */
+  /** Kills the node and waits for its process to exit. */
   async kill(node: number): Promise<void> {
     const others = this.#cluster.nodes.filter((_, number) => number !== node);
     const alone = (await Promise.all(others.map(isReady))).every(Boolean);
@@ -46,20 +45,20 @@ export class Kills {
     await this.#cluster.node(node).kill('SIGKILL');
   }
 
-  /** Ends the round, and tells of each kill, a sentence. */
+  /** Ends the round and returns a sentence about each kill. */
   async endRound(): Promise<readonly { readonly text: string; readonly wrong: boolean }[]> {
     const probe = this.#probe;
     if (probe === undefined) return [];
     await this.stop();
     const endedMs = performance.now();
     return this.#kills.flatMap(({ node, atMs, alone }, index) => {
-      // Keys that lose two of three homes cannot be written, and are not the question.
+      // Keys that lose two of three replicas are expected to be unwritable.
       if (!alone) return [];
       const next = this.#kills[index + 1]?.atMs ?? endedMs;
       const untilMs = Math.min(atMs + lookedAtMs, next, endedMs);
       const { longestMs } = probe.unavailability(this.#cluster.node(node), atMs, untilMs);
       this.unavailableMs.push(longestMs);
-      const text = `keys that n${node + 1} coordinated were not written for ${Math.round(longestMs)} ms after its end`;
+      const text = `keys coordinated by n${node + 1} were unwritable for ${Math.round(longestMs)} ms after it was killed`;
       return [{ text, wrong: longestMs > writtenAgainWithinMs }];
     });
   }

@@ -1,7 +1,4 @@
-/**
- * A client that writes every key once and never again, as one appends to a ledger: whatever a fault takes away of it stays
- * away, and is seen at the end.
- */
+/** A client that writes each key exactly once, so that no later write can hide a lost one. */
 
 import type { Env } from '../../src/env/env.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -31,13 +28,13 @@ export class Ledger {
     this.#calls = new ClientCalls(plan, { ...dependencies, random });
   }
 
-  /** Resolves when it was stopped and nothing of its own is under way. */
+  /** Resolves when the client has been stopped and has no requests in flight. */
   async run(): Promise<void> {
     const calls = this.#calls;
     for (let line = 1; !calls.stopped; line++) {
       const known = new KnownKey({ bucket: 'default', key: `${this.#name}/${line}` });
       const causality = { kind: 'blind', mode: 'reject', named: true } as const;
-      // The bucket's level and durability: QUORUM, and an fsync of each that counts.
+      // Use the bucket's level and durability: QUORUM, with an fsync on each replica that counts toward it.
       const drawn = drawWrite(calls, known, { causality, level: 'quorum', timeoutMs: 1_000 });
       await calls.write({ ...drawn, durability: 'sync-quorum', durabilityNamed: false }, pickNode(calls));
       await calls.pause(1 + calls.random.below(2 * pauseMs));

@@ -1,4 +1,4 @@
-/** Faults of single links between nodes, by proxies: late bytes, cut connections, silence, and flipped bits. */
+/** Proxy-based faults on individual peer links: delays, resets, stalls and bit flips. */
 
 import type { FaultKind, FaultWorld } from './fault-kinds.ts';
 import { type LinkFault, LinkProxyNetwork } from './link-proxy.ts';
@@ -10,19 +10,19 @@ export const linkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'link-delay',
-    describes: 'bytes between nodes arrive up to 400 ms late, on each link another delay and jitter',
+    describes: 'peer traffic is delayed by up to 400 ms, with a different delay and jitter on each link',
     inject: (world) => keepSetting(world, { leastMs: 2_000, mostMs: 6_000 }, () => delay(world)),
   },
   {
     ...common,
     name: 'link-cut',
-    describes: 'connections between nodes are reset within a frame, again and again',
+    describes: 'peer connections are repeatedly reset in the middle of a frame',
     inject: (world) => keepSetting(world, { leastMs: 500, mostMs: 3_000 }, () => cut(world)),
   },
   {
     ...common,
     name: 'link-stall',
-    describes: 'some links hold their bytes and deliver them up to 6 s later: half-open connections',
+    describes: 'some links stall for up to 6 s and then deliver their bytes, like half-open connections',
     inject: (world) =>
       keepSetting(world, { leastMs: 1_000, mostMs: 6_000 }, () =>
         world.random.percent(25) ? { kind: 'stall' } : { kind: 'none' },
@@ -31,7 +31,7 @@ export const linkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'link-flip',
-    describes: 'bits of what nodes send to each other are flipped, where TCP does not notice',
+    describes: 'bits in peer traffic are flipped without TCP noticing',
     inject: (world) =>
       keepSetting(world, { leastMs: 1_000, mostMs: 3_000 }, () =>
         world.random.percent(50) ? { kind: 'flip', percent: world.random.between(1, 5) } : { kind: 'none' },
@@ -40,7 +40,7 @@ export const linkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'link-mixed',
-    describes: 'each link has another of: nothing, delay, cuts, stall',
+    describes: 'each link gets a random fault: none, delay, resets or stalls',
     inject: (world) =>
       keepSetting(world, { leastMs: 1_000, mostMs: 4_000 }, () =>
         world.random.pick<LinkFault>([{ kind: 'none' }, delay(world), cut(world), { kind: 'stall' }]),
@@ -48,14 +48,14 @@ export const linkFaults: readonly FaultKind[] = [
   },
 ];
 
-/** Draws the fault of every link anew, from time to time. */
+/** Periodically picks a new fault for every link. */
 async function keepSetting(
   world: FaultWorld,
   every: { readonly leastMs: number; readonly mostMs: number },
   draw: () => LinkFault,
 ): Promise<() => Promise<void>> {
   const { network } = world.cluster;
-  if (!(network instanceof LinkProxyNetwork)) throw new Error('links are broken by proxies only');
+  if (!(network instanceof LinkProxyNetwork)) throw new Error('link faults require the proxy network');
   const before = { ...network.counts };
   while (!world.over()) {
     const faults = new Map(allLinks(world.cluster.nodes.length).map((link) => [link, draw()]));

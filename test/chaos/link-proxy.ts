@@ -1,10 +1,9 @@
 /**
- * A TCP proxy in front of every node's peer port, which knows from which node each connection comes, and treats the bytes of
- * each direction as it is told: carries them at once or late, holds them, flips some, or cuts the connection within a frame.
- * Needs no rights at all. Clients do not pass it.
+ * An unprivileged TCP proxy in front of each node's peer port. For each directed link, it can delay, stall or corrupt the bytes, or
+ * reset the connection in the middle of a frame. Client traffic bypasses it.
  *
- * Nodes must agree on the addresses of all members, so that all dial the same proxy. Who dials is told by the process that
- * owns the other end of the connection, in /proc.
+ * Nodes must agree on the members' addresses, so they all dial the same proxy. The proxy identifies the caller by looking up the
+ * owner of the connection's other end in /proc.
  */
 
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
@@ -13,28 +12,26 @@ import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { allLinks, type ChaosNetwork, type DirectedLink } from './network.ts';
 import type { RunDirectory } from './run-directory.ts';
 
-/** What happens to bytes on one directed link. */
 export type LinkFault =
   | { readonly kind: 'none' }
-  /** Arrive so much later, in order. */
+  /** Delays bytes but keeps them in order. */
   | { readonly kind: 'delay'; readonly leastMs: number; readonly mostMs: number }
-  /** Stay where they are until the fault ends; new connections are taken and say nothing. */
+  /** Holds bytes until the fault ends. New connections are accepted but stay silent. */
   | { readonly kind: 'stall' }
-  /** Of each piece that arrives (up to 64 KiB), one bit is flipped with this chance. */
+  /** Flips one bit in each chunk (up to 64 KiB) with this probability. */
   | { readonly kind: 'flip'; readonly percent: number }
-  /** After about so many bytes both ends see the connection reset, half a piece having been delivered. */
+  /** Delivers half a chunk and resets both ends after about this many bytes. */
   | { readonly kind: 'cut'; readonly afterBytes: number };
 
 const none: LinkFault = { kind: 'none' };
 const heldBytesMax = 1024 * 1024;
 
-/** Counts of what was done, to see that a fault did something. */
+/** Counts of injected events, to confirm that a fault had an effect. */
 export interface LinkProxyCounts {
   flips: number;
   cuts: number;
 }
 
-/** All proxies of a run. */
 export class LinkProxyNetwork implements ChaosNetwork {
   readonly kind = 'proxies';
   readonly counts: LinkProxyCounts = { flips: 0, cuts: 0 };
@@ -79,7 +76,7 @@ export class LinkProxyNetwork implements ChaosNetwork {
     this.#nodeOfProcess.set(pid, node);
   }
 
-  /** Every link named has the fault from now on; the others have none. */
+  /** Applies the given faults and clears the faults on all other links. */
   set(faults: ReadonlyMap<DirectedLink, LinkFault>): void {
     const byName = new Map([...faults].map(([link, fault]) => [nameOf(link), fault]));
     for (const [name, link] of this.#links) link.set(byName.get(name) ?? none);
@@ -113,14 +110,14 @@ export class LinkProxyNetwork implements ChaosNetwork {
   async #accept(dialler: Socket, to: number): Promise<void> {
     this.#keep(dialler);
     const from = this.#nodeOf(dialler);
-    // Gone again, or somebody else's.
+    // The caller has already disconnected, or is not a peer.
     if (from === undefined || from === to) {
       dialler.destroy();
       return;
     }
     const there = this.#link({ from, to });
     const back = this.#link({ from: to, to: from });
-    // Over a link that carries nothing no connection comes about.
+    // A connection can't be established over a stalled link.
     await there.open();
     await back.open();
     if (dialler.destroyed) return;
@@ -138,7 +135,7 @@ export class LinkProxyNetwork implements ChaosNetwork {
   #keep(socket: Socket): void {
     socket.setNoDelay(true);
     this.#sockets.add(socket);
-    // Errors are seen where the socket is read or written.
+    // Errors are handled where the socket is read or written.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => this.#sockets.delete(socket));
   }
@@ -155,7 +152,7 @@ export class LinkProxyNetwork implements ChaosNetwork {
   }
 }
 
-/** The state of one direction, whatever connections use it. */
+/** The state of one directed link, shared by all its connections. */
 class Link {
   fault: LinkFault = none;
   #opened: Promise<void> = Promise.resolve();
@@ -172,9 +169,9 @@ class Link {
     if (fault.kind !== 'stall') this.#release();
   }
 
-  /** Resolves when the link does not hold bytes. */
+  /** Resolves when the link is not stalled. */
   async open(): Promise<void> {
-    // It may have closed again meanwhile.
+    // The link may stall again before this task resumes.
     while (this.fault.kind === 'stall') await this.#opened;
   }
 }
@@ -190,7 +187,7 @@ interface Piece {
   readonly dueMs: number;
 }
 
-/** Carries one direction of one connection to its end. */
+/** Forwards one direction of a connection until it closes. */
 async function carry(from: Socket, to: Socket, link: Link, ends: Ends): Promise<void> {
   const pieces: Piece[] = [];
   let heldBytes = 0;
@@ -261,7 +258,7 @@ function nameOf({ from, to }: DirectedLink): string {
   return `${from}>${to}`;
 }
 
-/** The number of the socket at the other end of a connection over loopback, which the kernel shows in /proc. */
+/** Returns the inode of the socket at the other end of a loopback connection, from /proc. */
 function inodeOf(localPort: number, remotePort: number, remoteAddress: string): string | undefined {
   const remote = `${hexOf(remoteAddress)}:${hexOfPort(remotePort)}`;
   const port = `:${hexOfPort(localPort)}`;
@@ -272,7 +269,7 @@ function inodeOf(localPort: number, remotePort: number, remoteAddress: string): 
   return undefined;
 }
 
-/** As the kernel prints it on little-endian machines. */
+/** Formats an address as the kernel does on little-endian machines. */
 function hexOf(address: string): string {
   const bytes = address.split('.').map(Number);
   return bytes

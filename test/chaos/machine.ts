@@ -1,4 +1,4 @@
-/** What this machine lets a chaos run do, and if not, why not. */
+/** Detects which kinds of fault injection this machine supports. */
 
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -6,13 +6,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathOf, runProgram } from './program.ts';
 
-/** Something that a kind of fault needs. */
+/** A capability that a fault requires. */
 export type Ability = 'linux' | 'namespaces' | 'mount' | 'loop' | 'strace';
 
-/** For each ability that is missing, the reason, with what to do. */
+/** Maps each missing capability to the reason and how to fix it. */
 export type Missing = ReadonlyMap<Ability, string>;
 
-/** Tries everything that a run would do later, in small. */
+/** Probes each capability with a small trial. */
 export async function lookAtMachine(): Promise<Missing> {
   const missing = new Map<Ability, string>();
   const attempts: readonly (readonly [Ability, () => Promise<void>])[] = [
@@ -33,7 +33,7 @@ export async function lookAtMachine(): Promise<Missing> {
 }
 
 async function tryLinux(): Promise<void> {
-  if (process.platform !== 'linux') throw new Error(`needs Linux, and this is ${process.platform}`);
+  if (process.platform !== 'linux') throw new Error(`requires Linux, but this is ${process.platform}`);
   readFileSync('/proc/net/tcp');
 }
 
@@ -93,7 +93,7 @@ async function inDirectory(attempt: (path: string) => Promise<void>): Promise<vo
 }
 
 function needRoot(): void {
-  if (process.getuid?.() !== 0) throw new Error('only root may do this');
+  if (process.getuid?.() !== 0) throw new Error('requires root');
 }
 
 function need(program: string, debianPackage: string): void {

@@ -1,7 +1,4 @@
-/**
- * `npm run chaos`: real processes on real disks and networks that are broken under load. What it does, and how to add a kind
- * of fault: README.md. Options: --help.
- */
+/** `npm run chaos` injects process, disk and network faults into a real cluster under load. See README.md and --help. */
 
 import { availableParallelism, loadavg } from 'node:os';
 import { placeOf, runCampaign } from './campaign.ts';
@@ -16,7 +13,7 @@ import { type RunDirectory, removeDeadRuns } from './run-directory.ts';
 const sentencesMax = 20;
 
 const code = await main();
-// Connections of gRPC to nodes that are gone may keep trying for a long time: the run is over, whatever they think.
+// Exit explicitly, because gRPC connections to stopped nodes can keep retrying for a long time.
 process.stdout.write('', () => process.exit(code));
 
 async function main(): Promise<number> {
@@ -33,7 +30,7 @@ async function main(): Promise<number> {
     case 'clean-up': {
       const removed = await removeDeadRuns();
       process.stdout.write(
-        removed.length === 0 ? 'nothing was left behind\n' : `removed ${removed.join(', ')}\n`,
+        removed.length === 0 ? 'nothing to clean up\n' : `removed ${removed.join(', ')}\n`,
       );
       return 0;
     }
@@ -46,7 +43,7 @@ async function list(json: boolean): Promise<number> {
   const missing = await lookAtMachine();
   const kinds = FAULT_KINDS.map((kind) => {
     const place = placeOf(kind, missing, undefined);
-    const here = place.kind === 'on' ? place.network : `not here: ${place.reason}`;
+    const here = place.kind === 'on' ? place.network : `unavailable: ${place.reason}`;
     return { name: kind.name, describes: kind.describes, engines: kind.eachEngine ? 'each' : 'lsm', here };
   });
   if (json) process.stdout.write(`${JSON.stringify(kinds, undefined, 2)}\n`);
@@ -67,7 +64,7 @@ async function run(options: ChaosOptions): Promise<number> {
   let directory: RunDirectory | undefined;
   const finished: ChaosRunResult[] = [];
   const stop = (): void => {
-    print('stopping, and removing what was made; once more to leave it (--clean-up removes it later)');
+    print('stopping and cleaning up; interrupt again to skip the cleanup (run --clean-up later)');
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
     void (directory?.[Symbol.asyncDispose]() ?? Promise.resolve()).finally(() => {
       if (finished.length > 0) print(resultTable(finished, []));
@@ -82,12 +79,12 @@ async function run(options: ChaosOptions): Promise<number> {
     },
     onResult(result) {
       finished.push(result);
-      for (const sentence of sentencesOf(result)) print(`  WRONG: ${sentence}`);
+      for (const sentence of sentencesOf(result)) print(`  VIOLATION: ${sentence}`);
       if (result.report !== undefined) print(`  logs and findings: ${result.report}`);
     },
   });
   print(`\n${resultTable(results, skipped)}`);
-  // Whoever reads the times should know what else went on. Five nodes and their clients alone make about 4.
+  // The load average puts the timings in context. Five nodes and their clients alone produce about 4.
   print(
     `load average of the last 15 minutes: ${loadavg()[2]?.toFixed(1)} on ${availableParallelism()} cores`,
   );

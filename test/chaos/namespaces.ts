@@ -1,6 +1,6 @@
 /**
- * Nodes in network namespaces, one each, on a bridge to which the clients in the root namespace belong too. Packets that the
- * receiver's firewall drops are gone without a word, as in a network that broke. Needs root, iproute2 and nftables.
+ * Puts each node in its own network namespace, bridged to the clients in the root namespace. The receiver's firewall drops packets
+ * silently, as in a real network failure. Requires root, iproute2 and nftables.
  */
 
 import { writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import type { RunDirectory } from './run-directory.ts';
 
 const firstAddress = 11;
 
-/** A network of namespaces. It goes away with the directory of the run. */
+/** A network of namespaces, which is removed with the run's directory. */
 export class NamespaceNetwork implements ChaosNetwork {
   readonly kind = 'namespaces';
   readonly #directory: RunDirectory;
@@ -42,7 +42,7 @@ export class NamespaceNetwork implements ChaosNetwork {
   }
 
   commandPrefix(node: number): readonly string[] {
-    // Not `ip netns exec`, which would give the process mounts of its own, that nobody could unmount from outside.
+    // `ip netns exec` would give the process private mounts, which can't be unmounted from outside.
     return [pathOf('nsenter') ?? 'nsenter', `--net=/run/netns/${this.#name(node)}`];
   }
 
@@ -52,7 +52,7 @@ export class NamespaceNetwork implements ChaosNetwork {
     await this.#drop(links.map(({ from, to }) => ({ from, to, percent: 100 })));
   }
 
-  /** Each packet between nodes is lost with this chance. */
+  /** Drops each packet on the given links with this probability. */
   async lose(links: readonly DirectedLink[], percent: number): Promise<void> {
     await this.#drop(links.map(({ from, to }) => ({ from, to, percent })));
   }
@@ -77,7 +77,7 @@ export class NamespaceNetwork implements ChaosNetwork {
     );
   }
 
-  /** Replaces the rules of a node's firewall, in one step. */
+  /** Atomically replaces a node's firewall rules. */
   async #load(node: number, rules: readonly string[]): Promise<void> {
     const chain = '  chain arriving {\n    type filter hook input priority 0; policy accept;';
     const text = `table ip chaos\ndelete table ip chaos\ntable ip chaos {\n${chain}\n${rules.join('\n')}\n  }\n}\n`;

@@ -1,4 +1,4 @@
-/** Partitions and loss, in network namespaces or, partitions only, by proxies. Clients reach every node all the time. */
+/** Network partitions and packet loss. Packet loss requires namespaces. Clients can always reach every node. */
 
 import { split } from './chance.ts';
 import type { FaultKind, FaultWorld } from './fault-kinds.ts';
@@ -11,7 +11,7 @@ export const networkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'partition',
-    describes: 'one or two of the nodes and the others do not reach each other',
+    describes: 'one or two nodes are partitioned from the rest',
     async inject(world) {
       const [few, many] = groups(world);
       world.tell(`${named(few)} | ${named(many)}`);
@@ -23,7 +23,7 @@ export const networkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'partition-one-way',
-    describes: 'packets from some of the nodes to the others are lost, those the other way arrive',
+    describes: 'packets from some nodes to the rest are dropped, but the reverse direction works',
     async inject(world) {
       const [few, many] = groups(world);
       const [from, to] = world.random.percent(50) ? [few, many] : [many, few];
@@ -37,7 +37,7 @@ export const networkFaults: readonly FaultKind[] = [
     ...common,
     name: 'partition-moving',
     describes:
-      'another partition every 1 to 5 s, two-way, one-way, or of single links, without a pause between',
+      'a new partition every 1 to 5 s (two-way, one-way or single links), with no pause in between',
     async inject(world) {
       while (!world.over()) {
         const [few, many] = groups(world);
@@ -59,13 +59,13 @@ export const networkFaults: readonly FaultKind[] = [
     ...common,
     network: 'namespaces',
     name: 'packet-loss',
-    describes: 'of the packets between nodes 5 to 40 % are lost',
+    describes: '5% to 40% of the packets between nodes are dropped',
     async inject(world) {
       const { network } = world.cluster;
-      if (!(network instanceof NamespaceNetwork)) throw new Error('packets are lost in namespaces only');
+      if (!(network instanceof NamespaceNetwork)) throw new Error('packet loss requires network namespaces');
       while (!world.over()) {
         const percent = world.random.between(5, 40);
-        world.tell(`${percent} % of the packets are lost`);
+        world.tell(`dropping ${percent}% of packets`);
         await network.lose(allLinks(world.cluster.nodes.length), percent);
         await world.sleep(world.random.between(2_000, 8_000));
       }

@@ -1,6 +1,6 @@
-/** The network between the nodes of a chaos run: real, and to be broken a direction at a time. */
+/** The network between the nodes of a chaos run. Each direction of a link can fail independently. */
 
-/** From one node to another; both count from 0. */
+/** A link between two nodes, identified by their zero-based indexes. */
 export interface DirectedLink {
   readonly from: number;
   readonly to: number;
@@ -8,27 +8,26 @@ export interface DirectedLink {
 
 export interface ChaosNetwork {
   readonly kind: 'namespaces' | 'proxies';
-  /** The host that the configuration of all nodes names for this one, which its peers dial. */
+  /** Returns the node's host in the cluster configuration, which its peers dial. */
   memberHost(node: number): string;
-  /** Where this node listens, and clients of the test reach it. */
+  /** Returns the host on which the node listens and test clients reach it. */
   listenHost(node: number): string;
-  /** Comes before the command that starts the node. */
+  /** Returns the prefix for the command that starts the node. */
   commandPrefix(node: number): readonly string[];
-  /** Has the node told: connections are known by the process they come from. */
+  /** Registers a node's process ID, which identifies the node's connections. */
   started(node: number, pid: number): void;
-  /** Bytes stop arriving over these links; the others carry again. Nobody is told, as when a switch dies. */
+  /** Silently cuts these links, as if a switch had failed, and restores all others. */
   cut(links: readonly DirectedLink[]): Promise<void>;
-  /** All links carry again, as they should. */
+  /** Restores all links. */
   heal(): Promise<void>;
 }
 
-/** Every link between the nodes. */
 export function allLinks(nodes: number): readonly DirectedLink[] {
   const numbers = Array.from({ length: nodes }, (_, node) => node);
   return numbers.flatMap((from) => numbers.filter((to) => to !== from).map((to) => ({ from, to })));
 }
 
-/** The links from nodes of the first group to nodes of the second. */
+/** Returns the links from the nodes in `from` to the nodes in `to`. */
 export function linksBetween(from: readonly number[], to: readonly number[]): readonly DirectedLink[] {
   return from.flatMap((source) => to.map((target) => ({ from: source, to: target })));
 }

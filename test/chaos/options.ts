@@ -7,7 +7,7 @@ export interface ChaosOptions {
   readonly kinds: readonly FaultKind[];
   readonly rounds: number;
   readonly seconds: number;
-  /** Where given, for all kinds; else kinds that depend on the engine run with both, and others with lsm. */
+  /** The engine for all faults. By default, engine-dependent faults run with both engines and the rest use lsm. */
   readonly engine: 'lsm' | 'btree' | undefined;
   readonly nodes: number;
   readonly seed: number;
@@ -40,7 +40,6 @@ Two idle cores and 2 GB of memory suffice.
 Exit code 0: every promise was kept. 1: one was broken, or a run failed. 2: the command line is wrong. 130: stopped.
 `;
 
-/** Reads the arguments after `test/chaos/main.ts`. */
 export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
   try {
     const { values } = parseArgs({
@@ -84,7 +83,7 @@ export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
 function kindNamed(name: string): FaultKind {
   const kind = FAULT_KINDS.find((known) => known.name === name);
   if (kind === undefined) {
-    throw new Error(`--kind ${name}: there is ${FAULT_KINDS.map((known) => known.name).join(', ')}`);
+    throw new Error(`--kind ${name}: must be one of ${FAULT_KINDS.map((known) => known.name).join(', ')}`);
   }
   return kind;
 }

@@ -1,4 +1,4 @@
-/** Faults of processes: killed without warning, and stopped for a while. */
+/** Process faults: kills and pauses. */
 
 import { pickSome } from './chance.ts';
 import type { FaultKind, FaultWorld } from './fault-kinds.ts';
@@ -10,7 +10,7 @@ export const processFaults: readonly FaultKind[] = [
     ...common,
     name: 'kill-one',
     killsOne: true,
-    describes: 'kill -9 of one node, which stays away; it is started again at the end',
+    describes: 'kill -9 of one node, which stays down until the fault ends',
     async inject(world) {
       const victim = world.random.below(world.cluster.nodes.length);
       await world.kill(victim);
@@ -22,7 +22,7 @@ export const processFaults: readonly FaultKind[] = [
     ...common,
     name: 'kill-in-turn',
     killsOne: true,
-    describes: 'kill -9 of one node after the other, each started again at once or after up to 3 s',
+    describes: 'kill -9 of one node at a time, each restarted within 3 s',
     async inject(world) {
       while (!world.over()) {
         const victim = world.random.below(world.cluster.nodes.length);
@@ -37,12 +37,12 @@ export const processFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'kill-all',
-    describes: 'kill -9 of all nodes at once, several times, each time started again',
+    describes: 'repeated kill -9 and restart of all nodes at once',
     async inject(world) {
       const numbers = world.cluster.nodes.map((_, number) => number);
       for (;;) {
         await world.sleep(world.random.between(2_000, 8_000));
-        world.tell('kill -9 of all');
+        world.tell('kill -9 of all nodes');
         await Promise.all(world.cluster.nodes.map((node) => node.kill('SIGKILL')));
         if (world.over()) break;
         for (const number of numbers) world.cluster.start(number);
@@ -55,7 +55,7 @@ export const processFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'pause',
-    describes: 'SIGSTOP of one or two nodes for 1 to 10 s, then SIGCONT, over and over',
+    describes: 'repeated SIGSTOP of one or two nodes for 1 to 10 s, followed by SIGCONT',
     inject: pauseInTurn,
   },
 ];

@@ -1,4 +1,4 @@
-/** Programs of the operating system that chaos runs use, and what they said when they fail. */
+/** Helpers for running system programs. */
 
 import { execFile } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 const timeoutMs = 30_000;
 
-/** Runs a program to its end and returns what it printed. Throws with its own words when it fails. */
+/** Runs a program and returns its output. If it fails, throws an error that includes its message. */
 export async function runProgram(name: string, ...args: readonly string[]): Promise<string> {
   try {
     return (await run(pathOf(name) ?? name, args, { timeout: timeoutMs })).stdout;
@@ -18,7 +18,7 @@ export async function runProgram(name: string, ...args: readonly string[]): Prom
   }
 }
 
-/** True when the program ends with exit code 0. */
+/** Returns true if the program exits with code 0. */
 export function succeeds(name: string, ...args: readonly string[]): Promise<boolean> {
   return runProgram(name, ...args).then(
     () => true,
@@ -26,7 +26,7 @@ export function succeeds(name: string, ...args: readonly string[]): Promise<bool
   );
 }
 
-/** Where the program is; also looks where administrators' programs are, which are not in everybody's PATH. */
+/** Returns a program's path. Also searches the sbin directories, which are not on every user's PATH. */
 export function pathOf(name: string): string | undefined {
   const directories = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/sbin'];
   return directories.map((directory) => join(directory, name)).find(isExecutable);
@@ -41,7 +41,6 @@ function isExecutable(path: string): boolean {
   }
 }
 
-/** Resolves after the time. */
 export function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }

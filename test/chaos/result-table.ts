@@ -1,4 +1,4 @@
-/** What a campaign has shown, a row for each kind of fault and engine, as a table in Markdown. */
+/** Formats a campaign's results as a Markdown table, with one row for each fault and engine. */
 
 import { type ChaosRunResult, isSound } from './chaos-run.ts';
 
@@ -18,14 +18,14 @@ const columns = [
   'reads',
   'failed reads',
   'acknowledged lost',
-  'untrue reports',
+  'incorrect outcomes',
   'other violations',
   'full service, s (max)',
   'keys of a killed node unavailable, s (max)',
   'verdict',
 ];
 
-/** The table, and below it what was skipped and why. */
+/** Returns the table, followed by the skipped faults and their reasons. */
 export function resultTable(results: readonly ChaosRunResult[], skipped: readonly Skipped[]): string {
   const rows = results.map((result) => [
     result.kind,

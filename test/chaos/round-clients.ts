@@ -1,7 +1,4 @@
-/**
- * Which clients load a cluster in one round of a chaos run. Every round has keys of its own: those of earlier rounds lie
- * still, so that what a later fault takes away is not hidden by what is written after it.
- */
+/** The clients for one round of a chaos run. Each round uses new keys, so that later writes can't hide the loss of earlier data. */
 
 import type { ClientPlan, ClientProfile, KeyName } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -9,7 +6,7 @@ import { linearizableBucket } from '../workload/workload-buckets.ts';
 
 const usualPauseMs = 15;
 
-/** How many of each there are, and over how many keys of its bucket its operations spread. */
+/** The number of clients for each profile and bucket. */
 const crew: readonly { readonly profile: ClientProfile; readonly count: number; readonly bucket: string }[] =
   [
     { profile: 'register', count: 4, bucket: 'default' },
@@ -30,7 +27,7 @@ const ownKeys = 40;
 const sharedKeys = 150;
 const hotKeys = 3;
 
-/** The clients of a round; they stop when they are stopped. */
+/** Returns a round's clients, which run until they are stopped. */
 export function roundClients(
   round: number,
   random: SeededRandom,
@@ -54,10 +51,10 @@ export function roundClients(
 }
 
 const linearizersPerRound = 3;
-/** Few operations race on each, and an order for them is found soon. */
+/** Enough keys that few operations race on each, which keeps the linearizability check fast. */
 const linearizableKeys = 20;
 
-/** Clients of linearizable keys, for clusters with such a bucket. */
+/** Returns the clients for clusters with a linearizable bucket. */
 export function linearizers(round: number, random: SeededRandom): readonly ClientPlan[] {
   return Array.from({ length: linearizersPerRound }, (_, index) => ({
     name: `r${round}-linearizer-${index + 1}`,
@@ -70,7 +67,7 @@ export function linearizers(round: number, random: SeededRandom): readonly Clien
 }
 
 function keysOf(profile: ClientProfile, client: string, round: number, bucket: string): readonly KeyName[] {
-  // The only writer of its keys.
+  // A register client is the only writer of its keys.
   if (profile === 'register') return numbered(bucket, `${client}/`, ownKeys);
   const shared = numbered(bucket, `r${round}/shared/`, sharedKeys);
   return profile === 'merger' ? [...shared, ...numbered(bucket, `r${round}/hot/`, hotKeys)] : shared;

@@ -1,7 +1,6 @@
 /**
- * What one chaos run makes on this machine, and how all of it goes away again: processes, namespaces, mounts, files. Every
- * name begins with the id of the run, and every process is noted in its directory, so that a later run can remove what a
- * run left behind that was itself killed.
+ * Tracks and removes a chaos run's processes, namespaces, mounts and files. Every name starts with the run's ID, and every process
+ * is recorded in the run's directory, so a later run can clean up after one that was killed.
  */
 
 import { randomInt } from 'node:crypto';
@@ -23,12 +22,11 @@ const ownerFile = 'owner';
 const processesFile = 'processes';
 const removeWithinMs = 10_000;
 
-/** The directory of one run, and the name of everything that belongs to it. */
 export class RunDirectory {
-  /** Begins the names of network devices, which have at most 15 characters. */
+  /** The prefix for network device names, which are limited to 15 characters. */
   readonly id: string;
   readonly path: string;
-  /** Two bytes of an IP address, for networks that no other run uses at the same time. */
+  /** Two bytes of an IP address that no concurrent run uses. */
   readonly subnet: readonly [number, number];
   #removed = false;
 
@@ -45,14 +43,14 @@ export class RunDirectory {
     writeFileSync(join(this.path, ownerFile), identityOf(process.pid) ?? '');
   }
 
-  /** A directory below this one, made if need be. */
+  /** Returns a subdirectory, and creates it if necessary. */
   below(...names: readonly string[]): string {
     const path = join(this.path, ...names);
     mkdirSync(path, { recursive: true });
     return path;
   }
 
-  /** Has the process ended with the run. */
+  /** Registers a process to be killed when the run ends. */
   note(pid: number | undefined): void {
     const identity = pid === undefined ? undefined : identityOf(pid);
     if (identity === undefined) return;
@@ -67,7 +65,7 @@ export class RunDirectory {
   }
 }
 
-/** Removes what runs left behind whose own process is gone. Returns their ids. */
+/** Cleans up after runs whose process has died, and returns their IDs. */
 export async function removeDeadRuns(): Promise<readonly string[]> {
   const dead = readdirSync(tmpdir())
     .filter((name) => name.startsWith(prefix))
@@ -92,16 +90,16 @@ async function removeRun(path: string): Promise<void> {
   for (;;) {
     const left = await removeMountsAndNetwork(path, id);
     if (left.length === 0) break;
-    if (performance.now() > deadline) throw new Error(`not removed: ${left.join(', ')}`);
+    if (performance.now() > deadline) throw new Error(`could not remove: ${left.join(', ')}`);
     await pause(50);
   }
   rmSync(path, { recursive: true, force: true });
 }
 
-/** Returns what could not be removed yet. */
+/** Returns the resources that could not be removed yet. */
 async function removeMountsAndNetwork(path: string, id: string): Promise<readonly string[]> {
   const left: string[] = [];
-  // The latest first: a file system may be mounted on a directory of another.
+  // Unmount in reverse order, because mounts can be nested.
   for (const mount of mountsBelow(path).reverse()) {
     if (!(await succeeds('umount', mount))) left.push(mount);
   }
@@ -112,7 +110,7 @@ async function removeMountsAndNetwork(path: string, id: string): Promise<readonl
   return left;
 }
 
-/** Where file systems are mounted at the path or below, in the order in which they were. */
+/** Returns the mount points at or under the path, in mount order. */
 export function mountsBelow(path: string): string[] {
   return readFileSync('/proc/self/mounts', 'utf8')
     .split('\n')
@@ -125,11 +123,11 @@ function namespacesOf(id: string): readonly string[] {
   return existsSync(directory) ? readdirSync(directory).filter((name) => name.startsWith(`${id}-`)) : [];
 }
 
-/** Process id and start time: ids are used again. `undefined` when there is no such process. */
+/** Returns the PID and start time, because PIDs are reused. Returns `undefined` if the process doesn't exist. */
 function identityOf(pid: number): string | undefined {
   try {
     const status = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // After the name, which is in brackets and may hold anything.
+    // Skip the program name, which is in parentheses and can contain any character.
     const fields = status.slice(status.lastIndexOf(')') + 2).split(' ');
     return fields[0] === 'Z' ? undefined : `${pid} ${fields[19]}`;
   } catch {

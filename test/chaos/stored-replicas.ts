@@ -1,4 +1,4 @@
-/** What each replica of a key holds, as an operator may see it from outside: `kindred inspect`. */
+/** Reads each replica's state for a key through the API behind `kindred inspect`. */
 
 import { Version } from '../../src/gen/kindred/v1/types.ts';
 import type { ClockEntries, ReplicaState } from '../checkers/history.ts';
@@ -8,7 +8,7 @@ import { seenVersion } from '../workload/history-recorder.ts';
 
 const timeoutMs = 5_000;
 
-/** Asks one node, which asks all. Homes come in the order of preference. Throws when a home did not answer. */
+/** Queries all replicas through one node, and returns them in preference order. Throws if a replica doesn't respond. */
 export async function storedReplicas(through: RealNode, name: KeyName): Promise<readonly ReplicaState[]> {
   const key = { bucket: name.bucket, key: Buffer.from(name.key, 'utf8') };
   const { replicas } = await through.diagnostics.inspectKey(
@@ -18,21 +18,21 @@ export async function storedReplicas(through: RealNode, name: KeyName): Promise<
   return replicas
     .filter(({ home: replica }) => replica)
     .map(({ nodeId, versions, contextText, damaged: corrupt, error }): ReplicaState => {
-      if (error !== undefined) throw new Error(`${nodeId} does not say what it holds: ${error.message}`);
+      if (error !== undefined) throw new Error(`could not inspect ${nodeId}: ${error.message}`);
       const bytes = versions.map((version) => Buffer.from(Version.encode(version).finish()));
-      // Not the bytes on the disk, which no API shows, but all that they say.
+      // No API exposes the raw bytes on disk, so this is an equivalent encoding.
       const record = Buffer.concat([Buffer.from(contextText), ...bytes]).toString('hex');
       return {
         node: nodeId,
         record: corrupt ? 'damaged' : contextText === '' ? undefined : record,
-        // A value that merges by itself is of no single write. It is in the record.
+        // A CRDT value has no dot, so it appears only in `record`.
         versions: versions.filter(({ dot }) => dot !== undefined).map(seenVersion),
         clock: clockOf(contextText),
       };
     });
 }
 
-/** Each entry as the API shows it to people: the replica in hexadecimal, the epoch, the counter. */
+/** Parses a clock's text form. Each entry has a hexadecimal replica ID, an epoch and a counter. */
 function clockOf(text: string): ClockEntries {
   return [...text.matchAll(/([0-9a-f]+):(\d+):(\d+)/g)].map(([, replica = '', epoch, counter]) => [
     Number.parseInt(replica, 16),

@@ -1,7 +1,7 @@
 /**
- * Flipped bits in the files of a stopped node, in a cluster of real processes. Started again, the node either serves, and
- * then nothing wrong is ever read and its peers repair it until all replicas are equal; or it refuses to start with exit
- * code 3 and says what to do, which is then done.
+ * Flips bits in the files of a stopped node in a real cluster. After a restart, the node must do one of two things. It can serve,
+ * never return wrong data, and converge with its peers. Or it can exit with code 3 and give recovery advice, which the test
+ * follows.
  */
 
 import { closeSync, openSync, readdirSync, readSync, rmSync, statSync, writeSync } from 'node:fs';
@@ -14,10 +14,10 @@ import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 export interface FlipRoundsOptions {
   readonly engine: 'lsm' | 'btree';
-  /** Bits to flip in all; more only when none of them did any damage. */
+  /** The total number of bits to flip. More are flipped only if none of them corrupted anything. */
   readonly flips: number;
   readonly seed: number;
-  /** Every second start meets one flipped bit, the others up to this many. */
+  /** Half of the restarts follow one flipped bit, and the rest follow up to this many. */
   readonly batchMax: number;
   readonly onBatch?: (line: string) => void;
 }
@@ -25,21 +25,21 @@ export interface FlipRoundsOptions {
 export interface FlipRoundsResult {
   flips: number;
   starts: number;
-  /** Starts that were refused with the advice to empty the directory. */
+  /** The number of starts that failed with the advice to empty the directory. */
   refused: number;
   tailDropped: number;
-  /** Starts after which every record was right. */
+  /** The number of starts after which every record was correct. */
   sound: number;
-  /** Records that the flipped node reported as damaged, did not have, or had an earlier state of. */
+  /** Counts of records that were corrupt, missing or stale on the affected node. */
   damaged: number;
   absent: number;
   older: number;
   seconds: number;
-  /** What contradicts the contract, a sentence each. */
+  /** Contract violations, one sentence each. */
   readonly wrong: string[];
 }
 
-/** All states of one key, the last one current. `undefined`: deleted. */
+/** All states of one key, ending with the current one. `undefined` means deleted. */
 interface Known {
   readonly key: Buffer;
   readonly states: (Buffer | undefined)[];
@@ -51,13 +51,13 @@ const startsMaxWithoutCorruption = 50;
 const callsAtOnce = 16;
 const { CONSISTENCY_LEVEL_ONE, CONSISTENCY_LEVEL_QUORUM, CONSISTENCY_LEVEL_ALL } = ConsistencyLevel;
 
-/** Ends at the first batch in which something is wrong. */
+/** Stops at the first batch with a violation. */
 export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRoundsResult> {
   const startedMs = performance.now();
   await using cluster = await RealCluster.start({ engine: options.engine });
   const run = new FlipRun(cluster, options);
   await run.rewrite(keyCount);
-  // Again and again opened, so that there are tables, several logs, and pages that were freed.
+  // Restart repeatedly to produce tables, multiple logs and freed pages.
   for (let start = 0; start < 2; start++) {
     await run.rewrite(keyCount / 3);
     await Promise.all(cluster.nodes.map((node) => node.kill('SIGTERM')));
@@ -65,7 +65,7 @@ export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRou
     await cluster.ready();
   }
   const { result } = run;
-  // Flips that all missed what matters would prove nothing: then some more.
+  // Flips that hit nothing important prove nothing, so flip more in that case.
   const enough = (): boolean =>
     result.flips >= options.flips &&
     (result.sound < result.starts || result.starts >= startsMaxWithoutCorruption);
@@ -74,7 +74,7 @@ export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRou
     const { flips, starts, refused: rejected } = result;
     const seconds = Math.round((performance.now() - startedMs) / 1000);
     options.onBatch?.(
-      `${options.engine}: ${flips} flips, ${starts} starts, ${rejected} refused, ${seconds} s`,
+      `${options.engine}: ${flips} flips, ${starts} starts, ${rejected} failed starts, ${seconds} s`,
     );
   }
   result.seconds = (performance.now() - startedMs) / 1000;
@@ -110,7 +110,7 @@ class FlipRun {
     }));
   }
 
-  /** New states for some keys, on all replicas. */
+  /** Writes new states for some keys to all replicas. */
   async rewrite(count: number): Promise<void> {
     const chosen = new Set(Array.from({ length: count }, () => this.#random.pick(this.#known)));
     await forAll([...chosen], async (known) => {
@@ -126,7 +126,7 @@ class FlipRun {
     });
   }
 
-  /** Stops a node, flips bits in its files, starts it, and checks all that is then read. */
+  /** Stops a node, flips bits in its files, restarts it and checks every read. */
   async batch(): Promise<void> {
     const { nodes } = this.#cluster;
     const { result } = this;
@@ -155,25 +155,25 @@ class FlipRun {
     await this.#checkQuorum(victim);
     await this.#checkConvergence(victim, healthy);
     const state = await Promise.race([victim.exited, 'running']);
-    if (state !== 'running') this.#wrong(`it ended with ${state}: ${lastLines(victim)}`);
+    if (state !== 'running') this.#wrong(`the node exited with ${state}: ${lastLines(victim)}`);
   }
 
-  /** Where the lost tail held what the peers had been told is on disk, they refuse the node, and it starts as a new replica. */
+  /** If the lost log tail had been reported as durable, the peers reject the node, and it must restart as a new replica. */
   async #startAsAnother(victim: RealNode, outcome: string): Promise<string> {
-    // Rejects when it ends meanwhile, which is what is to be found out.
+    // This rejects if the node exits, which is checked below.
     await this.#cluster.ready().catch(() => undefined);
     if (!/put back to an earlier state/.test(victim.log)) return outcome;
     const code = await victim.exited;
-    if (code !== SERVER_EXIT.storage) this.#wrong(`refused by its peers it ended with ${code}`);
+    if (code !== SERVER_EXIT.storage) this.#wrong(`the node exited with ${code} after its peers rejected it`);
     victim.start();
     return await startOf(victim);
   }
 
-  /** Does what the refusal says. False when it was no proper refusal. */
+  /** Follows the advice to empty the directory. Returns false if the node didn't exit with the right code and advice. */
   async #startEmpty(victim: RealNode, outcome: string): Promise<boolean> {
     const says = /empty (the )?data directory/i.test(victim.log);
     if (outcome !== `exit ${SERVER_EXIT.storage}` || !says) {
-      this.#wrong(`it did not start: ${outcome}: ${lastLines(victim)}`);
+      this.#wrong(`the node did not start: ${outcome}: ${lastLines(victim)}`);
       return false;
     }
     this.result.refused++;
@@ -183,7 +183,7 @@ class FlipRun {
     return true;
   }
 
-  /** What the flipped node holds, as it shows it and as it answers alone: right, damaged or absent. */
+  /** Checks through Inspect and reads at ONE that each record on the affected node is correct, reported as corrupt, or absent. */
   async #checkReplica(victim: RealNode, healthy: RealNode, tailDropped: boolean): Promise<void> {
     const { result } = this;
     const before = result.damaged + result.absent + result.older;
@@ -191,7 +191,7 @@ class FlipRun {
       const replicas = await inspect(healthy, known.key);
       const view = replicas.find((replica) => replica.nodeId === victim.id);
       let absent = false;
-      if (view === undefined) this.#wrong(`no view of it, ${name(known)}`);
+      if (view === undefined) this.#wrong(`no replica view for ${name(known)}`);
       else if (view.damaged) result.damaged++;
       else if (view.error !== undefined) this.#wrong(`${view.error.message}, ${name(known)}`);
       else if (view.storedBytes === 0 && known.states.length > 1) {
@@ -199,7 +199,7 @@ class FlipRun {
         absent = true;
       } else if (this.#check(known, view.versions, tailDropped, 'holds') === 'older') result.older++;
       const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ONE);
-      if (!(absent && versions.length === 0)) this.#check(known, versions, tailDropped, 'answers at ONE');
+      if (!(absent && versions.length === 0)) this.#check(known, versions, tailDropped, 'a read at ONE returned');
     });
     if (result.damaged + result.absent + result.older === before) result.sound++;
   }
@@ -207,18 +207,18 @@ class FlipRun {
   async #checkQuorum(victim: RealNode): Promise<void> {
     await forAll(this.#known, async (known) => {
       const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_QUORUM);
-      this.#check(known, versions, false, 'answers at QUORUM');
+      this.#check(known, versions, false, 'a read at QUORUM returned');
     });
   }
 
-  /** Reads repair: in the end all replicas hold the same, and that is right. */
+  /** Checks that read repair brings all replicas to the same, correct state. */
   async #checkConvergence(victim: RealNode, healthy: RealNode): Promise<void> {
     await forAll(this.#known, async (known) => {
       let replicas: readonly ReplicaView[] = [];
       try {
         await until(async () => {
           const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ALL);
-          this.#check(known, versions, false, 'answers at ALL');
+          this.#check(known, versions, false, 'a read at ALL returned');
           replicas = await inspect(healthy, known.key);
           return (
             replicas.every(({ damaged: corrupt, error }) => !corrupt && error === undefined) &&
@@ -255,7 +255,9 @@ class FlipRun {
   }
 }
 
-/** Flips one bit: half of the time of any byte, half of the time in any file, however small. Returns which. */
+/**
+ * Flips one bit and returns its location. Half of the time it picks uniformly by byte, and otherwise by file, to cover small files.
+ */
 function flipBit(directory: string, random: SeededRandom): string {
   const files = readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -285,7 +287,7 @@ function flipBit(directory: string, random: SeededRandom): string {
   return `${path.slice(directory.length + 1)}:${byte}.${bit}`;
 }
 
-/** `ready`, or why not. */
+/** Returns `ready`, or the reason that the node didn't start. */
 async function startOf(node: RealNode): Promise<string> {
   return Promise.race([
     node.ready().then(

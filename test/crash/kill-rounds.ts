@@ -1,6 +1,6 @@
 /**
- * Rounds of kill -9 under load, on real processes and real disks: one node while the others go on, then all at once. After
- * every round each acknowledged write is looked for, and nothing that was reported as not applied may be found.
+ * Runs rounds of kill -9 under load against real processes and disks. Each round kills one node and then all of them. Afterward,
+ * every acknowledged write must exist, and no write that was reported as not applied may exist.
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -12,7 +12,7 @@ export interface KillRoundsOptions {
   readonly engine: 'lsm' | 'btree';
   readonly rounds: number;
   readonly seed: number;
-  /** Acknowledgements to wait for before each kill, about. */
+  /** The approximate number of acknowledgments to wait for before each kill. */
   readonly acknowledged: number;
   readonly onRound?: (line: string) => void;
 }
@@ -22,11 +22,11 @@ export interface KillRoundsResult {
   readonly unknown: number;
   readonly notApplied: number;
   readonly seconds: number;
-  /** What contradicts the contract, a sentence each. */
+  /** Contract violations, one sentence each. */
   readonly wrong: readonly string[];
 }
 
-/** Ends at the first round in which something is wrong. */
+/** Stops at the first round with a violation. */
 export async function runKillRounds(options: KillRoundsOptions): Promise<KillRoundsResult> {
   const { engine, rounds, seed, acknowledged, onRound } = options;
   const random = new SeededRandom(seed);
@@ -40,7 +40,7 @@ export async function runKillRounds(options: KillRoundsOptions): Promise<KillRou
     await acknowledgedMore(load, random.between(1, acknowledged));
     const victim = random.pick(nodes);
     await victim.kill('SIGKILL');
-    // Two of three go on.
+    // The other two nodes keep serving.
     await acknowledgedMore(load, random.between(1, acknowledged));
     victim.start();
     await cluster.ready();
@@ -55,7 +55,7 @@ export async function runKillRounds(options: KillRoundsOptions): Promise<KillRou
     const seconds = Math.round((performance.now() - startedMs) / 1000);
     onRound?.(
       `${engine}: round ${round} of ${rounds}, ${load.counts.acknowledged} acknowledged, ${seconds} s` +
-        (wrong.length === 0 ? '' : `: ${wrong.length} WRONG`),
+        (wrong.length === 0 ? '' : `: ${wrong.length} VIOLATIONS`),
     );
   }
   return { ...load.counts, seconds: (performance.now() - startedMs) / 1000, wrong };
@@ -66,7 +66,7 @@ async function checkAtAll(load: CrashWorkload, nodes: readonly RealNode[]): Prom
   return (await Promise.all(wrong)).flat();
 }
 
-/** Waits until so many more writes were acknowledged. */
+/** Waits until `count` more writes have been acknowledged. */
 export async function acknowledgedMore(load: CrashWorkload, count: number): Promise<void> {
   const goal = load.counts.acknowledged + count;
   await until(async () => load.counts.acknowledged >= goal);

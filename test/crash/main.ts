@@ -1,9 +1,9 @@
 /**
- * `npm run crash`: the fault tests of real processes in the sizes that take minutes. The same code runs small in the tests.
+ * `npm run crash` runs the full-size crash tests, which take minutes. The test suite runs smaller versions of them.
  *
  *     node test/crash/main.ts [kill] [flip] [--engine lsm,btree] [--rounds 20] [--flips 200] [--seed 1]
  *
- * Ends with exit code 1 when an acknowledged write is lost, an error was untrue, or damaged bytes were served.
+ * Exits with code 1 if an acknowledged write was lost, an error misreported an outcome, or corrupt data was served.
  */
 
 import { parseArgs } from 'node:util';
@@ -33,7 +33,7 @@ async function main(): Promise<number> {
     ...[rounds, flips, seed].filter((number) => !Number.isSafeInteger(number) || number < 1).map(String),
   ];
   if (unknown.length > 0) {
-    console.error(`not understood: ${unknown.join(', ')}`);
+    console.error(`unknown arguments: ${unknown.join(', ')}`);
     return 2;
   }
   let wrong = 0;
@@ -50,9 +50,9 @@ async function kill(engine: Engine, rounds: number, seed: number): Promise<numbe
   console.log(
     `${engine}, seed ${seed}: ${rounds} rounds of kill -9 of one node and then of all in ${result.seconds.toFixed(0)} s: ` +
       `${result.acknowledged} writes acknowledged, ${result.unknown} unknown, ${result.notApplied} not applied, ` +
-      `${result.wrong.length} wrong`,
+      `${result.wrong.length} violations`,
   );
-  for (const sentence of result.wrong) console.log(`  WRONG: ${sentence}`);
+  for (const sentence of result.wrong) console.log(`  VIOLATION: ${sentence}`);
   return result.wrong.length;
 }
 
@@ -61,9 +61,9 @@ async function flip(engine: Engine, flips: number, seed: number): Promise<number
   const result = await runFlipRounds(options);
   console.log(
     `${engine}, seed ${seed}: ${result.flips} flipped bits in ${result.starts} starts in ${result.seconds.toFixed(0)} s: ` +
-      `${result.refused} starts refused, ${result.tailDropped} with a lost tail, ${result.sound} as if nothing was; ` +
-      `records seen damaged ${result.damaged}, absent ${result.absent}, older ${result.older}; ${result.wrong.length} wrong`,
+      `${result.refused} failed starts, ${result.tailDropped} with a lost log tail, ${result.sound} unaffected; ` +
+      `records: ${result.damaged} corrupt, ${result.absent} missing, ${result.older} stale; ${result.wrong.length} violations`,
   );
-  for (const sentence of result.wrong) console.log(`  WRONG: ${sentence}`);
+  for (const sentence of result.wrong) console.log(`  VIOLATION: ${sentence}`);
   return result.wrong.length;
 }

@@ -1,4 +1,4 @@
-/** The Helm chart: what it renders is accepted by a node, and its parts fit each other. */
+/** Checks that the Helm chart renders consistent manifests and a configuration that nodes accept. */
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -44,7 +44,7 @@ async function render(...values: readonly string[]): Promise<readonly Manifest[]
     chart,
     '--namespace',
     'stores',
-    // A Helm that was built from source takes a very old version for granted.
+    // When built from source, Helm assumes a very old Kubernetes version.
     '--kube-version',
     '1.30.0',
     ...values.flatMap((value) => ['--set', value]),
@@ -60,7 +60,7 @@ function setsOf(manifests: readonly Manifest[]): readonly StatefulSet[] {
   return manifests.filter(({ kind }) => kind === 'StatefulSet') as StatefulSet[];
 }
 
-/** What each pod would run with, checked by the node itself. */
+/** Returns each pod's effective configuration, as validated by the server. */
 async function configurations(manifests: readonly Manifest[]): Promise<readonly PrintedConfig[]> {
   const map = manifests.find(({ kind }) => kind === 'ConfigMap') as Manifest & {
     readonly data: Readonly<Record<string, string>>;
@@ -87,7 +87,7 @@ async function configurations(manifests: readonly Manifest[]): Promise<readonly 
   );
 }
 
-test('the chart is of the version of the package, and a node accepts its default configuration', async () => {
+test('the chart version matches the package, and a node accepts the default configuration', async () => {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   expect(parseDeployed('helm/Chart.yaml')).toMatchObject({ appVersion: version });
   const file = join(directory, 'values.json');
@@ -111,7 +111,7 @@ test('every pod is a member under its own name', async (context) => {
   );
 });
 
-test('with a secret, all nodes have the certificate in it', async (context) => {
+test('all nodes use the certificate from the TLS secret', async (context) => {
   needProgram('helm', context);
   const manifests = await render('tls.secret=shop-tls', 'config.tls.client_certificates=required');
   for (const { tls } of await configurations(manifests)) {
@@ -125,7 +125,7 @@ test('with a secret, all nodes have the certificate in it', async (context) => {
   }
 });
 
-test('each zone has a StatefulSet that is bound to it', async (context) => {
+test('each zone has a StatefulSet that is pinned to it', async (context) => {
   needProgram('helm', context);
   const manifests = await render('nodes=6', 'zones={eu-1a,eu-1b,eu-1c}');
   const nodes = await configurations(manifests);
@@ -150,7 +150,7 @@ test('each zone has a StatefulSet that is bound to it', async (context) => {
   expect(uneven.output).toContain('4 nodes cannot be divided evenly among 3 zones');
 });
 
-test('added nodes are in sets of their own, join through the initial nodes, and change nothing for the others', async (context) => {
+test("added nodes get separate StatefulSets, join through the initial nodes, and don't affect them", async (context) => {
   needProgram('helm', context);
   const before = await render('nodes=3', 'zones={eu-1a,eu-1b,eu-1c}');
   const after = await render('nodes=3', 'addedNodes=3', 'zones={eu-1a,eu-1b,eu-1c}');

@@ -1,4 +1,4 @@
-/** The image and the three nodes of `compose.yaml`, as far as they can be tried without a container engine. */
+/** Tests the image and `compose.yaml` as far as possible without a container engine. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -26,7 +26,7 @@ const image = imageSettings();
 const directory = mkdtempSync(join(tmpdir(), 'kindred-compose-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-test('the image is made of files that exist, and carries the version of the package', () => {
+test("the Dockerfile refers to existing files and to the package's version", () => {
   const taken = [...readDeployed('Dockerfile.dockerignore').matchAll(/^!(.+)$/gm)].map((match) => match[1]);
   expect(taken.length).toBeGreaterThan(10);
   expect(taken.filter((path) => !existsSync(join(root, path as string)))).toEqual([]);
@@ -35,7 +35,7 @@ test('the image is made of files that exist, and carries the version of the pack
   expect(readDeployed('Dockerfile')).toContain(`kindred:${version}`);
 });
 
-test.each(Object.entries(services))('the settings of %s are accepted', async (name, service) => {
+test.each(Object.entries(services))('a node accepts the settings of %s', async (name, service) => {
   const config = await configurationOf(service.command, { ...image.environment, ...service.environment });
   expect(config.node).toBe(name);
   expect(config.members.map(({ id, host }) => [id, host])).toEqual(
@@ -47,7 +47,7 @@ test.each(Object.entries(services))('the settings of %s are accepted', async (na
   expect(config.storage.path.startsWith(`${mountPoint}/`)).toBe(true);
 });
 
-test('the three nodes find each other, and the health check tells a node that answers from one that does not', async () => {
+test('the three nodes form a cluster, and the health check detects an unresponsive node', async () => {
   const ids = Object.keys(services);
   const ports = await freePorts(9);
   const members = ids.map(
@@ -59,7 +59,7 @@ test('the three nodes find each other, and the health check tells a node that an
       new Conversation(process.execPath, [program, ...command], {
         ...image.environment,
         ...environment,
-        // What differs between containers and one machine.
+        // Override the settings that differ between containers and local processes.
         KINDRED_MEMBERS: `[${members.join(', ')}]`,
         KINDRED_LISTEN_HOST: '127.0.0.1',
         KINDRED_STORAGE_PATH: join(directory, id),

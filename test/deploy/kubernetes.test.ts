@@ -75,7 +75,7 @@ class Namespace {
     this.kubelet.onPods = (pods) => {
       this.#pods = pods;
       for (const pod of pods.filter(isReady)) this.#wereReady.add(pod.metadata.uid);
-      // On a busy machine, a running node can be unready for a moment. That isn't the chart's doing.
+      // On a busy machine, a running node can briefly be unready through no fault of the chart.
       const up = pods.filter(
         ({ metadata: { name: id, uid, deletionTimestamp } }) =>
           this.#wereReady.has(uid) && deletionTimestamp === undefined && !this.kubelet.broken.has(id),

@@ -1,4 +1,4 @@
-/** The dashboard and the alerts ask for nothing that a node does not measure. */
+/** Checks that the dashboard and alerts use only metrics that nodes export. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,7 +33,7 @@ const queries = panels.flatMap(({ title, targets = [] }) =>
 );
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-monitoring-'));
-/** Names of series, and of the labels that a series may have. */
+/** The names of the exported series and their labels. */
 let measured: ReadonlySet<string>;
 
 beforeAll(async () => {
@@ -48,7 +48,7 @@ beforeAll(async () => {
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 test.each([...alerts.map(({ alert, expr }) => [alert, expr] as const), ...queries])(
-  'a node measures what "%s" asks for',
+  'a node exports the metrics in "%s"',
   (_, expr) => {
     const names = expr.match(/\b(kindred|process|nodejs)_\w+/g) ?? [];
     expect(names.length).toBeGreaterThan(0);
@@ -61,7 +61,7 @@ test('no query selects a histogram bucket by an integer, which Prometheus 3 stor
   expect(all.filter((expr) => /\ble!?="\d+"/.test(expr))).toEqual([]);
 });
 
-test.each(alerts)('$alert says how urgent it is and what to do', (alert) => {
+test.each(alerts)('$alert has a severity and advice', (alert) => {
   expect(alert.for).toMatch(/^\d+[md]$/);
   expect(['critical', 'warning']).toContain(alert.labels.severity);
   expect(alert.annotations.summary).toMatch(/\.$/);
@@ -77,7 +77,7 @@ test('the alerts fire when they should', async (context) => {
   expect(exitCode, output).toBe(0);
 });
 
-test('Prometheus understands the queries of the dashboard', async (context) => {
+test("Prometheus accepts the dashboard's queries", async (context) => {
   needProgram('promtool', context);
   expect(templating.list.map(({ name }) => name)).toEqual(['datasource', 'job']);
   expect(new Set(panels.map(({ id }) => id)).size).toBe(panels.length);

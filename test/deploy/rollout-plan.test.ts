@@ -1,4 +1,4 @@
-/** The decisions of the chart's controller. kubernetes.test.ts runs the whole controller. */
+/** Unit tests for the controller's decisions. kubernetes.test.ts runs the whole controller. */
 
 import { expect, test } from 'vitest';
 import { type PeerView, type PodState, plan, type Step } from '../../deploy/helm/controller/plan.ts';
@@ -90,7 +90,7 @@ test.each<[string, readonly PodState[], readonly PeerView[], Step]>([
   expect(plan(pods, views).step).toEqual(step);
 });
 
-test('a volume is deleted only if both the node and the cluster say that the node was removed', () => {
+test('deletes a volume only if both the node and the cluster report that the node was removed', () => {
   const removed = (state: Partial<PodState>, views: readonly PeerView[]): readonly string[] =>
     plan([pod('a'), pod('d', { phase: 'stopped', hasRemovedData: true, ...state })], views).removed;
   expect(removed({}, allUp)).toEqual(['d']);

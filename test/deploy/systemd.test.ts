@@ -1,4 +1,4 @@
-/** The unit for systemd starts what the command line takes, and knows its exit codes. */
+/** Checks that the systemd unit matches the server's flags and exit codes. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { configurationOf, needProgram, readDeployed } from './tools.ts';
 const unit = readDeployed('systemd/kindred@.service');
 const settingOf = (name: string): string => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1] ?? '';
 
-test('a node accepts its command, and its data directory may be written', async () => {
+test("a node accepts the unit's command line, and its data directory is writable", async () => {
   const [program, ...args] = settingOf('ExecStart').split(' ');
   expect(program).toBe('kindred');
   const own = args.map((argument) =>
@@ -22,16 +22,16 @@ test('a node accepts its command, and its data directory may be written', async 
   expect(config.storage.path).toBe(`/var/lib/${settingOf('StateDirectory')}`);
 });
 
-test('what a person has to mend is not started again', () => {
+test('does not restart after failures that need an operator', () => {
   const codes = settingOf('RestartPreventExitStatus').split(' ').map(Number);
   expect(codes).toEqual([SERVER_EXIT.usage, SERVER_EXIT.storage]);
 });
 
-test('systemd understands it', async (context) => {
+test('systemd accepts the unit', async (context) => {
   needProgram('systemd-analyze', context);
   const directory = mkdtempSync(join(tmpdir(), 'kindred-unit-'));
   try {
-    // systemd looks for the program, too, which is not installed here.
+    // systemd also checks that the program exists, and `kindred` is not installed here.
     const file = join(directory, 'kindred@n1.service');
     writeFileSync(file, unit.replace('ExecStart=kindred', `ExecStart=${join(root, 'bin', 'kindred.js')}`));
     const { exitCode, output } = await runCommand('systemd-analyze', ['verify', file]);

@@ -1,4 +1,4 @@
-/** What the tests of `deploy/` share. */
+/** Helpers for the tests of `deploy/`. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -8,23 +8,23 @@ import { parse } from 'yaml';
 import { runKindred } from '../../src/cli/program.ts';
 import { root } from '../../tools/command.ts';
 
-/** The text of a file in `deploy/`. */
+/** Reads a file in `deploy/`. */
 export function readDeployed(name: string): string {
   return readFileSync(join(root, 'deploy', name), 'utf8');
 }
 
-/** What a YAML file in `deploy/` says. */
+/** Parses a YAML file in `deploy/`. */
 export function parseDeployed<Content>(name: string): Content {
   return parse(readDeployed(name), { merge: true }) as Content;
 }
 
-/** Skips the test where a program is not installed, and says so. */
+/** Skips the test if a program is not installed. */
 export function needProgram(name: string, { skip }: TestContext): void {
   const folders = (process.env['PATH'] ?? '').split(delimiter);
   skip(!folders.some((folder) => existsSync(join(folder, name))), `${name} is not installed`);
 }
 
-/** A configuration, as far as these tests look at it. */
+/** The parts of the configuration that these tests check. */
 export interface PrintedConfig {
   readonly cluster: { readonly replication: number };
   readonly node: string;
@@ -35,7 +35,7 @@ export interface PrintedConfig {
   readonly tls: Readonly<Record<string, unknown>>;
 }
 
-/** The configuration that `kindred server` makes of these arguments and variables. It must have nothing to complain of. */
+/** Returns the configuration that `kindred server` builds from these arguments and variables, and asserts that it is valid. */
 export async function configurationOf(
   args: readonly string[],
   environment: Readonly<Record<string, string>>,
@@ -60,7 +60,7 @@ export async function configurationOf(
   return JSON.parse(printed.out) as PrintedConfig;
 }
 
-/** The variables and the health check that the Dockerfile gives the image. */
+/** Returns the environment variables and the health check from the Dockerfile. */
 export function imageSettings(): {
   readonly environment: Readonly<Record<string, string>>;
   readonly healthCheck: readonly string[];

@@ -1,4 +1,4 @@
-/** A node is away while others take writes, and comes back: hints bring it level, and without hints anti-entropy does. */
+/** A node misses writes while it is down. It must catch up through hints, or through anti-entropy if hints are disabled. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { bulkWrite } from './bulk-writer.ts';
@@ -16,14 +16,14 @@ const withoutHints = ['hints.bytes_max=0', 'reads.repair_chance=0'];
 
 export const hints: Campaign = {
   name: 'hints',
-  describes: 'a node is down for 60 s of writes: hints alone bring it level',
+  describes: 'a node misses 60 s of writes and catches up through hints alone',
   defaults: { seconds: 60, keys: 12_000, rounds: 1 },
   run: (options) => absence(options, withoutExchanges, 'hints'),
 };
 
 export const antiEntropy: Campaign = {
   name: 'anti-entropy',
-  describes: 'a node is down for 60 s of writes with hints switched off: anti-entropy brings it level',
+  describes: 'a node misses 60 s of writes with hints disabled, and catches up through anti-entropy',
   defaults: { seconds: 60, keys: 12_000, rounds: 1 },
   run: (options) => absence(options, withoutHints, 'anti-entropy'),
 };
@@ -38,7 +38,7 @@ async function absence(
   const victim = cluster.node(number);
   const others = cluster.others(victim);
   await victim.kill('SIGKILL');
-  say(`${victim.id} is killed; ${count} keys are written in ${seconds} s`);
+  say(`killed ${victim.id}; writing ${count} keys in ${seconds} s`);
   const keys = Array.from({ length: count }, (_, index) => Buffer.from(`absence/${index}`));
   const startedMs = performance.now();
   await bulkWrite({
@@ -57,14 +57,14 @@ async function absence(
   clock.start();
   cluster.chaos.start(number);
   await victim.ready();
-  say(`${victim.id} is back: ${pending} hints wait`);
+  say(`${victim.id} is back, with ${pending} hints pending`);
   if (by === 'hints') {
     await waitFor(
       'no hints are left',
       awaitedMs,
       async () => (await cluster.sum('kindred_hints_pending')) === 0,
     );
-    say('no hints are left; now every key is looked at');
+    say('no hints are left; checking every key');
   }
   await untilLevel(cluster.nodes, keys, awaitedMs);
   const levelMs = await clock.stop();
@@ -72,15 +72,15 @@ async function absence(
   const repaired = await cluster.sum('kindred_comparison_repaired_keys_total');
   const byHints = by === 'hints';
   return [
-    shown('keys written while the node was away', count),
-    shown('time of the writes', writingSeconds, 's', 1),
+    shown('keys written while the node was down', count),
+    shown('time spent writing', writingSeconds, 's', 1),
     byHints ? atLeast('hints kept', pending, count / nodes, '') : atMost('hints kept', pending, 0, '', 0),
-    shown('hints handed over', replayed),
+    shown('hints replayed', replayed),
     byHints
-      ? atMost('keys repaired by comparisons', repaired, 0, '', 0)
-      : atLeast('keys repaired by comparisons', repaired, count / nodes, ''),
+      ? atMost('keys repaired by anti-entropy', repaired, 0, '', 0)
+      : atLeast('keys repaired by anti-entropy', repaired, count / nodes, ''),
     atMost(
-      'all replicas of all keys equal: last repair, after the start of the node',
+      'time from restart until all replicas were in sync',
       levelMs / 1000,
       levelWithinMs / 1000,
       's',

@@ -1,4 +1,4 @@
-/** A process with one of the client libraries that adds to an exact counter by itself: a program of clients/conformance. */
+/** Runs a clients/conformance program that adds to an exact counter in a loop. */
 
 import { readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,7 @@ import { flagsOf, folderOf, type Language, testeeOf } from '../../clients/confor
 import type { JsonObject } from '../../clients/conformance/template.ts';
 import { Testee } from '../../clients/conformance/testee.ts';
 
-/** A hundred of them share a few processors and the memory of one machine. */
+/** A hundred of these processes share one machine's cores and memory. */
 const small = {
   ...plainEnvironment,
   JAVA_TOOL_OPTIONS: '-Xmx64m -Xss512k -XX:ActiveProcessorCount=1',
@@ -17,7 +17,7 @@ const small = {
   GOMAXPROCS: '1',
   TOKIO_WORKER_THREADS: '1',
 };
-/** Shorter than a node stands still, so that some outcomes are unknown. */
+/** Shorter than a node pause, so that some outcomes are unknown. */
 const timeoutMs = 5_000;
 const attempts = 1_000;
 const endWithinMs = 120_000;
@@ -44,7 +44,7 @@ export class AddingClient {
     return client;
   }
 
-  /** Adds 1 over and over from now on, with so many additions in progress. */
+  /** Starts adding 1 repeatedly, with `inProgress` additions in flight. */
   async begin(bucket: string, key: string, inProgress: number): Promise<void> {
     await this.#ask({ op: 'beginAdding', bucket, key: Buffer.from(key).toString('base64'), inProgress });
   }
@@ -69,10 +69,10 @@ export class AddingClient {
   }
 }
 
-/** What a process has used so far. */
+/** Returns the CPU time that a process has used so far. */
 export function processorSecondsOf(pid: number | undefined): number {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  // After the name, which may have spaces in it, the fields begin with the third.
+  // Skip the program name, which may contain spaces. The remaining fields start with the third.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) / clockTicks;
 }

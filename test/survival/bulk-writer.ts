@@ -1,23 +1,23 @@
-/** Many keys, written or deleted as fast as a cluster takes them or at a rate, each until it is acknowledged. */
+/** Writes or deletes many keys, at full speed or at a fixed rate, and retries each until it is acknowledged. */
 
 import { type ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface BulkWrite {
-  /** The nodes that take the batches, in turn. */
+  /** The nodes that receive the batches, in round-robin order. */
   readonly through: readonly RealNode[];
   readonly keys: Iterable<Buffer>;
-  /** `undefined`: the key is deleted. */
+  /** Returns `undefined` to delete the key. */
   readonly makeValue: (key: Buffer) => Buffer | undefined;
   readonly level: ConsistencyLevel;
-  /** Not forced to disk before it is acknowledged: much faster. Default false. */
+  /** Skips the fsync before each acknowledgment, which is much faster. Defaults to false. */
   readonly buffered?: boolean;
-  /** Keys a second. Default: as fast as they are taken. */
+  /** The rate in keys per second. Unlimited by default. */
   readonly perSecond?: number;
   readonly batch?: number;
   readonly batchesAtOnce?: number;
-  /** Hears now and then how many have been acknowledged. */
+  /** Periodically receives the number of acknowledged keys. */
   readonly onProgress?: (written: number) => void;
 }
 
@@ -25,7 +25,7 @@ const attemptsMax = 50;
 const attemptMs = 10_000;
 const retryPauseMs = 100;
 
-/** Writes them all, and returns how many. Throws when a key is refused again and again. */
+/** Writes all keys and returns their count. Throws if a key keeps failing. */
 export async function bulkWrite(options: BulkWrite): Promise<number> {
   const { through, batch = 500, batchesAtOnce = 8, perSecond, onProgress } = options;
   const batches = inBatches(options.keys, batch);
@@ -68,7 +68,7 @@ async function writeAll(keys: readonly Buffer[], options: BulkWrite, turn: numbe
   throw new Error(`${left.length} keys were not written in ${attemptsMax} attempts: ${why}`);
 }
 
-/** For each key why it failed, or `undefined`. */
+/** Returns the failure reason for each key, or `undefined` if it succeeded. */
 async function writeOnce(
   node: RealNode,
   keys: readonly Buffer[],
@@ -82,7 +82,7 @@ async function writeOnce(
     return { op: { $case: 'put', value: { key, value } } as const };
   });
   const strength = { $case: 'consistency', value: level } as const;
-  const failed: (string | undefined)[] = keys.map(() => 'no answer');
+  const failed: (string | undefined)[] = keys.map(() => 'no response');
   const responses = node.keyValue.batchWrite(
     { mutations, options: { strength, ...(buffered && { durability: Durability.DURABILITY_BUFFERED }) } },
     { signal: AbortSignal.timeout(attemptMs) },

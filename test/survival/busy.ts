@@ -1,6 +1,4 @@
-/**
- * One node at 100 % CPU, which besides stands still for a second every ten: nobody may call it FAILED, nor it anybody else.
- */
+/** One node runs at 100% CPU and also pauses for one second in every ten. No node may mark any other as FAILED. */
 
 import { readFileSync } from 'node:fs';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -18,7 +16,7 @@ const batchKeys = 100;
 
 export const busy: Campaign = {
   name: 'busy',
-  describes: 'one node at 100 % CPU with a pause of 1 s every 10 s: nobody is called FAILED',
+  describes: 'one node runs at 100% CPU and pauses for 1 s every 10 s; no node may be marked FAILED',
   defaults: { seconds: 1_800, keys: 2_000, rounds: 1 },
   async run({ nodes, engine, seconds, keys: count, say }) {
     await using cluster = await SurvivalCluster.start({ nodes, engine });
@@ -32,7 +30,7 @@ export const busy: Campaign = {
     });
     const own: Buffer[] = [];
     for (const key of keys) if ((await cluster.replicasOf(key)).includes(victim.id)) own.push(key);
-    say(`${own.length} keys are read at ONE through ${victim.id}, which holds them`);
+    say(`reading ${own.length} keys at ONE through their replica ${victim.id}`);
     const failed: StateSeen[] = [];
     const suspected: StateSeen[] = [];
     const watch = new StateWatch(cluster, (seen) => {
@@ -40,7 +38,7 @@ export const busy: Campaign = {
       (seen.state === 'failed' ? failed : suspected).push(seen);
       say(`${seen.observer} sees ${seen.of} ${seen.state}`);
     });
-    // Nodes that started late were FAILED at those that waited for them.
+    // Nodes that started late may already have been marked FAILED.
     const calledFailed = (): Promise<number> =>
       cluster.sum('kindred_node_state_changes_total', { to: 'failed' });
     const calledBefore = await calledFailed();
@@ -70,22 +68,22 @@ export const busy: Campaign = {
     const after = scheduledSecondsOf(victim);
     const ran = (100 * (after.ran - before.ran)) / awakeSeconds;
     const wanted = ran + (100 * (after.waited - before.waited)) / awakeSeconds;
-    // What happened between two looks is in the nodes' own counts.
+    // The nodes' counters also cover state changes between polls.
     const changes = (await calledFailed()) - calledBefore;
     return [
       shown('minutes', tookSeconds / 60, '', 1),
       shown('pauses of 1 s', pauses),
-      shown('reads of the busy node', readers.done),
-      atLeast('CPU that the busy node asked for while it was awake', wanted, 70, '%'),
-      shown('CPU that the machine gave it', ran, '%'),
+      shown('reads served by the busy node', readers.done),
+      atLeast('CPU demand of the busy node while not paused', wanted, 70, '%'),
+      shown('CPU that it received', ran, '%'),
       shown('times a node was seen SUSPECT', suspected.length),
       atMost('times a node was seen FAILED', failed.length, 0, '', 0),
-      atMost('times a node called another FAILED, by its metrics', changes, 0, '', 0),
+      atMost('times a node was marked FAILED, according to metrics', changes, 0, '', 0),
     ];
   },
 };
 
-/** Asks one node for what it has itself, as fast as it answers. */
+/** Reads a node's local keys as fast as it can respond. */
 class Readers {
   done = 0;
   readonly #node: RealNode;
@@ -121,14 +119,14 @@ class Readers {
         );
         for await (const { status } of responses) if (status === undefined) this.done++;
       } catch {
-        // It has more to do than it can: that is what this is for.
+        // The node is overloaded, as intended.
         await pause(10);
       }
     }
   }
 }
 
-/** Of the thread that does all: how long it ran, and how long it could have run but others had the processors. From /proc. */
+/** Returns how long the node's main thread has run and how long it has waited for a core, from /proc. */
 function scheduledSecondsOf(node: RealNode): { readonly ran: number; readonly waited: number } {
   const [ran = 0, waited = 0] = readFileSync(`/proc/${node.pid}/schedstat`, 'utf8').split(' ').map(Number);
   return { ran: ran / 1e9, waited: waited / 1e9 };

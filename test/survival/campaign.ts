@@ -1,13 +1,13 @@
-/** What a survival campaign is, and what it says at its end: figures, each with what was promised. */
+/** The definition of a survival campaign, and the measurements and limits that it reports. */
 
 import type { Release } from '../../tools/releases.ts';
 
-/** One thing that was measured. */
+/** One measurement. */
 export interface Figure {
   readonly what: string;
-  /** For a person, with its unit. */
+  /** The formatted value, with its unit. */
   readonly measured: string;
-  /** For a person; empty: shown, and not judged. */
+  /** The formatted limit, or an empty string if the value is informational. */
   readonly promised: string;
   readonly kept: boolean;
 }
@@ -15,33 +15,31 @@ export interface Figure {
 export interface CampaignOptions {
   readonly nodes: number;
   readonly engine: 'lsm' | 'btree';
-  /** How long the fault of the campaign lasts, where it lasts. */
+  /** The duration of the fault, if applicable. */
   readonly seconds: number;
-  /** How many keys, where it is about keys. */
+  /** The number of keys, if applicable. */
   readonly keys: number;
   readonly rounds: number;
-  /** How many increments, where it is about counting. */
   readonly increments?: number;
-  /** How many clients, where that can be chosen. */
   readonly clients?: number;
   /** The release that an upgrade starts from. */
   readonly from?: Release;
   readonly seed: number;
-  /** Hears a line at a time what is going on. */
+  /** Receives progress messages. */
   readonly say: (line: string) => void;
 }
 
 export interface Campaign {
   readonly name: string;
   readonly describes: string;
-  /** In the full size. */
+  /** The options for a full-size run. */
   readonly defaults: Pick<CampaignOptions, 'seconds' | 'keys' | 'rounds' | 'increments' | 'clients'> & {
     readonly nodes?: number;
   };
   run(options: CampaignOptions): Promise<readonly Figure[]>;
 }
 
-/** A figure that must be at most so much. */
+/** Returns a measurement with an upper limit. */
 export function atMost(what: string, value: number, limit: number, unit: string, digits = 1): Figure {
   return {
     what,
@@ -51,7 +49,7 @@ export function atMost(what: string, value: number, limit: number, unit: string,
   };
 }
 
-/** A figure that must be at least so much: that a campaign has done something. */
+/** Returns a measurement with a lower limit, which usually confirms that the campaign did some work. */
 export function atLeast(what: string, value: number, limit: number, unit: string, digits = 0): Figure {
   return {
     what,
@@ -61,7 +59,7 @@ export function atLeast(what: string, value: number, limit: number, unit: string
   };
 }
 
-/** A figure that is shown, and not judged. */
+/** Returns an informational measurement, which has no limit. */
 export function shown(what: string, value: number | string, unit = '', digits = 0): Figure {
   return {
     what,
@@ -71,7 +69,7 @@ export function shown(what: string, value: number | string, unit = '', digits = 
   };
 }
 
-/** The figures of one campaign as a table in Markdown. */
+/** Formats a campaign's measurements as a Markdown table. */
 export function figureTable(name: string, figures: readonly Figure[]): string {
   const rows = [
     [name, 'measured', 'promised', ''],

@@ -1,9 +1,9 @@
 /**
- * Client processes in all languages count while nodes are killed and stand still. Every increment has a request id, and the client libraries
- * send it again through another node when an answer does not come. Is each that was acknowledged counted, and none twice?
+ * Clients in all languages increment counters while nodes are killed and paused. Each increment has a request ID, and the client
+ * retries it through another node if there is no response. Every acknowledged increment must count exactly once.
  *
- * A counter lasts for a second: every other one belongs to all clients, and the others to one client each. So what was counted twice is seen
- * beside the fault of that second, and does not make up for what was lost.
+ * Each counter is used for one second, and counters alternate between shared and per-client. A duplicate can therefore be traced to
+ * the fault in that second, and can't hide a lost increment from another second.
  */
 
 import { type Language, languages, missingFor } from '../../clients/conformance/languages.ts';
@@ -16,18 +16,18 @@ import { CountingClient } from './counting-client.ts';
 import { untilLevel } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
-/** Most is counted in these times: while a node stands still, more and more calls wait for it. */
+/** Most increments happen between faults, because calls pile up on a paused node. */
 const calmMs = 10_000;
 const deadMs = 2_000;
 const levelWithinMs = 600_000;
 const readAtOnce = 32;
-/** Of so many increments one may count twice. */
+/** One duplicate is allowed per this many increments. */
 const oncePer = 100_000;
 
 export const count: Campaign = {
   name: 'count',
   describes:
-    'client processes in five languages count while nodes are killed and stand still: each increment counts once',
+    'clients in five languages increment counters while nodes are killed and paused; each increment must count once',
   defaults: { seconds: 40, keys: 0, rounds: 1, increments: 1_000_000, clients: 32 },
   async run(options) {
     const { nodes, engine, say, increments = 0 } = options;
@@ -46,7 +46,7 @@ export const count: Campaign = {
     }
     const tookSeconds = (performance.now() - startedMs) / 1000;
     await cluster.allUp(120_000);
-    // Nothing may have been counted where increments only failed.
+    // A counter may not exist if all its increments failed.
     const counted = [...board.slices.values()].filter(({ acknowledged }) => acknowledged > 0);
     say(`comparing ${counted.length} counters on all replicas`);
     const counters = counted.map(({ key }) => Buffer.from(key));
@@ -61,13 +61,13 @@ export const count: Campaign = {
   },
 };
 
-/** The languages whose clients run here. */
+/** Returns the languages whose clients can run on this machine. */
 export async function availableLanguages(say: CampaignOptions['say']): Promise<readonly Language[]> {
   const problems = await Promise.all(
     languages.map(async (language) => (await missingFor(language)) ?? CountingClient.problemOf(language)),
   );
   const available = languages.filter((language, index) => {
-    if (problems[index] !== undefined) say(`without ${language}: ${problems[index]}`);
+    if (problems[index] !== undefined) say(`skipping ${language}: ${problems[index]}`);
     return problems[index] === undefined;
   });
   if (available.length === 0) throw new Error('no client is built: see clients/*/run/setup');
@@ -83,7 +83,7 @@ async function startClients(
   return await Promise.all(
     Array.from({ length: wanted }, (_, index) => {
       const language = chosen[index % chosen.length] as Language;
-      // Each begins with another node.
+      // Each client starts with a different node.
       const own = [
         ...endpoints.slice(index % endpoints.length),
         ...endpoints.slice(0, index % endpoints.length),
@@ -93,7 +93,7 @@ async function startClients(
   );
 }
 
-/** Kills a node and starts it again, then has another one stand still, and so on until all is counted. */
+/** Alternates between killing and pausing nodes until all increments are done. */
 async function disturb(
   cluster: SurvivalCluster,
   board: CountingBoard,
@@ -105,7 +105,7 @@ async function disturb(
     const number = turn % cluster.nodes.length;
     const victim = cluster.node(number);
     const isKilled = turn % 2 === 0;
-    board.fault = `${victim.id} ${isKilled ? 'killed' : 'stands still'}`;
+    board.fault = `${victim.id} ${isKilled ? 'killed' : 'paused'}`;
     say(`${board.fault}; ${board.left.toLocaleString('en')} increments left`);
     if (isKilled) await victim.kill('SIGKILL');
     else victim.signal('SIGSTOP');
@@ -118,13 +118,13 @@ async function disturb(
   }
 }
 
-/** Waits so long, or until all is counted. */
+/** Waits for `ms` or until all increments are done. */
 async function calm(board: CountingBoard, ms: number): Promise<void> {
   const untilMs = performance.now() + ms;
   while (!board.isOver && performance.now() < untilMs) await pause(50);
 }
 
-/** What each counter holds. */
+/** Reads the value of every counter. */
 async function readAll(
   nodes: readonly RealNode[],
   keys: readonly string[],
@@ -168,13 +168,13 @@ function figuresOf(
   }
   return [
     shown('client processes', run.clients),
-    shown('kinds of clients', run.languages),
+    shown('client languages', run.languages),
     atLeast('increments acknowledged', sum.acknowledged, 1, ''),
-    shown('increments a second', sum.acknowledged / run.tookSeconds),
-    shown('increments whose outcome no client knows', sum.unknown),
-    atMost('acknowledged increments that are gone', sum.lost, 0, '', 0),
-    shown('until all replicas of all counters were equal', run.levelMs / 1000, 's', 1),
-    atMost('increments that counted twice', sum.twice, Math.ceil(sum.acknowledged / oncePer), '', 0),
+    shown('increments per second', sum.acknowledged / run.tookSeconds),
+    shown('increments with unknown outcome', sum.unknown),
+    atMost('acknowledged increments lost', sum.lost, 0, '', 0),
+    shown('time until all replicas were in sync', run.levelMs / 1000, 's', 1),
+    atMost('increments applied twice', sum.twice, Math.ceil(sum.acknowledged / oncePer), '', 0),
     ...[...twiceDuring].map(([during, twice]) => shown(`  during: ${during}`, twice)),
   ];
 }

@@ -1,21 +1,20 @@
-/** Which increments the clients of a campaign make, and what came of them. */
+/** Assigns increments to a campaign's clients and records their outcomes. */
 
-/** A counter for some increments. */
+/** A counter that receives one slice of the increments. */
 export interface Slice {
   readonly key: string;
   acknowledged: number;
-  /** Increments that failed, and may have counted all the same. */
+  /** The number of failed increments that may have been applied. */
   unknown: number;
-  /** What was done to nodes meanwhile. */
+  /** The faults that were active while the counter was in use. */
   readonly faults: Set<string>;
 }
 
-/** What all clients do together. */
 export class CountingBoard {
   readonly slices: Map<string, Slice> = new Map();
   readonly #fromMs = performance.now();
   #left: number;
-  /** What is done to a node now. */
+  /** The current fault. */
   fault = 'no fault';
   isOver = false;
 
@@ -27,7 +26,7 @@ export class CountingBoard {
     return this.#left;
   }
 
-  /** The counter for the next increment of a client. `undefined`: there are enough. */
+  /** Returns the counter for a client's next increment, or `undefined` if no increments remain. */
   take(client: string): Slice | undefined {
     if (this.#left === 0) return undefined;
     this.#left--;
@@ -42,7 +41,7 @@ export class CountingBoard {
     return slice;
   }
 
-  /** An increment that was certainly not applied has to be made by somebody else. */
+  /** Returns an increment that was definitely not applied to the pool. */
   giveBack(): void {
     this.#left++;
   }

@@ -1,13 +1,13 @@
-/** A process with one of the client libraries that counts: the program that also plays the cases of clients/conformance. */
+/** Increments counters through one client library, using its clients/conformance program. */
 
 import { flagsOf, folderOf, type Language, testeeOf } from '../../clients/conformance/languages.ts';
 import { type Response, Testee } from '../../clients/conformance/testee.ts';
 import { pause } from '../chaos/program.ts';
 import type { CountingBoard } from './counting-board.ts';
 
-/** Many, because calls to a node that stands still wait until the client has noticed. */
+/** High, because calls to a paused node block until the client detects the pause. */
 const inFlight = 32;
-/** Longer than a node stands still, and than a client takes to notice. */
+/** Longer than a node pause, and longer than a client needs to detect one. */
 const timeoutMs = 120_000;
 const attempts = 1_000;
 const responseWithinMs = timeoutMs + 30_000;
@@ -22,7 +22,7 @@ export class CountingClient {
     this.#name = name;
   }
 
-  /** Why its program does not start. `undefined`: it does. */
+  /** Returns the reason that the language's program can't start, or `undefined` if it can. */
   static async problemOf(language: Language): Promise<string | undefined> {
     try {
       const { testee } = await Testee.start(testeeOf(language), flagsOf(language), folderOf(language));
@@ -45,7 +45,7 @@ export class CountingClient {
     return client;
   }
 
-  /** Counts until there are enough increments. */
+  /** Runs until no increments remain. */
   async count(board: CountingBoard): Promise<void> {
     await Promise.all(Array.from({ length: inFlight }, () => this.#countInTurn(board)));
   }

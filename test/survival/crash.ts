@@ -1,4 +1,4 @@
-/** A node dies, or falls silent: how soon does every other node know, and how long can its keys not be written? */
+/** Kills or pauses a node, and measures the failure detection time and how long the node's keys are unwritable. */
 
 import { pause } from '../chaos/program.ts';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
@@ -8,13 +8,13 @@ import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const failedWithinMs = 10_000;
 const routedAroundWithinMs = 2_000;
-/** Longer than promised: to tell by how much a promise was broken. */
+/** Longer than the guarantee, so that a violation shows how late the detection was. */
 const awaitedMs = 30_000;
 const calmMs = 1_000;
 
 export const crash: Campaign = {
   name: 'crash',
-  describes: 'kill -9 of one node after the other, and SIGSTOP of each until all have noticed',
+  describes: 'kill -9 of each node in turn, then SIGSTOP of each until all others detect it',
   defaults: { seconds: 0, keys: 4, rounds: 5 },
   async run(options) {
     await using cluster = await SurvivalCluster.start(options);
@@ -35,9 +35,9 @@ export const crash: Campaign = {
 };
 
 interface Seen {
-  /** Until the last of the others saw it FAILED. */
+  /** The time until all other nodes had marked the node FAILED. */
   readonly failedMs: readonly number[];
-  /** The longest that a key of the node could not be written. */
+  /** The longest time that any of the node's keys was unwritable. */
   readonly unavailableMs: readonly number[];
 }
 
@@ -61,13 +61,13 @@ async function rounds(
     const seen = (): readonly (number | undefined)[] => watch.firstSeenMs(victim, 'failed', fromMs, others);
     await waitFor(`all see ${victim.id} FAILED`, awaitedMs, async () => !seen().includes(undefined));
     failedMs.push(Math.max(...seen().map((ms) => ms as number)));
-    // The keys of a silent node may be waited for a little longer than it takes to know of it.
+    // A paused node's keys can stay blocked a little longer than failure detection takes.
     await pause(2 * calmMs);
     const { longestMs, medianMs } = probe.unavailability(victim, fromMs, performance.now());
     unavailableMs.push(longestMs);
     say(
       `${signal} of ${victim.id}: FAILED everywhere after ${Math.round(failedMs.at(-1) as number)} ms, ` +
-        `its keys not written for ${Math.round(longestMs)} ms at most, ${Math.round(medianMs)} ms in the middle`,
+        `its keys were unwritable for up to ${Math.round(longestMs)} ms (median ${Math.round(medianMs)} ms)`,
     );
     if (signal === 'SIGKILL') cluster.chaos.start(number);
     else victim.signal('SIGCONT');
@@ -78,12 +78,12 @@ async function rounds(
 }
 
 function figuresOf(what: string, { failedMs, unavailableMs }: Seen, routed: boolean): readonly Figure[] {
-  const longest = `${what}: keys of the node not to be written at QUORUM, longest`;
+  const longest = `${what}: longest time that the node's keys were unwritable at QUORUM`;
   const unavailable = Math.max(...unavailableMs) / 1000;
   return [
     shown(`${what}: rounds`, failedMs.length),
     atMost(
-      `${what}: FAILED at every other node, slowest`,
+      `${what}: longest time until all other nodes saw FAILED`,
       Math.max(...failedMs) / 1000,
       failedWithinMs / 1000,
       's',

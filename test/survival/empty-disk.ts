@@ -1,4 +1,4 @@
-/** A node with many linearizable keys loses its disk while clients write. How soon does it vote again? */
+/** A node with many linearizable keys loses its disk under load. Measures how soon it votes again. */
 
 import { fill, plainLoad } from '../../bench/commands/load.ts';
 import { startDriver } from '../../bench/load/driver.ts';
@@ -14,7 +14,7 @@ import { waitFor } from './survival-cluster.ts';
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
 const respondedShareMin = 0.9;
-/** Of the keys that an average node owns. */
+/** A fraction of the keys that an average node stores. */
 const copiedShareMin = 0.8;
 const copies = 3;
 const sampledKeys = 500;
@@ -25,14 +25,14 @@ const { name: bucket } = linearizableBucket;
 export const emptiedDisk: Campaign = {
   name: 'empty-disk',
   describes:
-    'a node with many linearizable keys starts with an empty disk under load: it votes again within 60 s',
+    'a node with many linearizable keys restarts with an empty disk under load; it must vote again within 60 s',
   defaults: { seconds: votesWithinSeconds, keys: 1_000_000, rounds: 1 },
   async run({ nodes, engine, keys, seconds, say }) {
     await using cluster = await startLinearizable({ nodes, engine });
     const victim = cluster.node(0);
     const others = cluster.others(victim);
     await fill({ endpoints: cluster.nodes.map(endpointOf) }, { target: 'kindred', keys, valueBytes, bucket });
-    say(`${keys.toLocaleString('en')} keys written; ${victim.id} loses its disk`);
+    say(`${keys.toLocaleString('en')} keys written; wiping the disk of ${victim.id}`);
     const driver = await startDriver({
       ...plainLoad,
       kind: 'load',
@@ -55,21 +55,21 @@ export const emptiedDisk: Campaign = {
     ]);
     // Keys that the victim shares with the killed node have a majority only if the new store votes.
     const [killed, reader] = others as [RealNode, RealNode];
-    say(`${victim.id} votes; ${killed.id} is killed`);
+    say(`${victim.id} is voting; killing ${killed.id}`);
     await killed.kill('SIGKILL');
     const gone = await countGone(reader, keys);
     const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
     return [
       atLeast(
-        'operations that were answered',
+        'operations completed',
         operations,
         respondedShareMin * operationsPerSecond * seconds,
         '',
       ),
-      atLeast('keys that it copied in blocks', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
+      atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
       atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's'),
-      atMost('sampled keys that it owns and lacks then', lacking, 0, '', 0),
-      atMost('sampled keys that are gone after another node was killed', gone, 0, '', 0),
+      atMost('sampled keys missing from the new store when it votes', lacking, 0, '', 0),
+      atMost('sampled keys lost after another node was killed', gone, 0, '', 0),
     ];
   },
 };
@@ -79,7 +79,7 @@ function sampleOf(keys: number): readonly string[] {
   return Array.from({ length: Math.floor(keys / step) }, (_, index) => keyName(valueBytes, index * step));
 }
 
-/** Looking repairs nothing. */
+/** Uses Inspect, which doesn't trigger read repair. */
 async function countLacking(owner: RealNode, keys: number): Promise<number> {
   let lacking = 0;
   for (const key of sampleOf(keys)) {

@@ -1,6 +1,6 @@
 /**
- * A hundred client processes in all languages add to one exact counter, while nodes are killed and stand still and connections break. Is the
- * counter what was acknowledged, and how fast is that?
+ * A hundred clients in all languages add to one exact counter while nodes are killed or paused and connections are reset. Measures
+ * the throughput, and checks that the counter matches the acknowledged additions.
  */
 
 import { FaultProxy } from '../../clients/conformance/fault-proxy.ts';
@@ -15,9 +15,9 @@ import { availableLanguages } from './count.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const key = 'visits';
-/** Additions of one client at a time. */
+/** The number of additions in flight per client. */
 const inProgress = 50;
-/** Processes that start at the same time: more would wait for each other, and for too long. */
+/** Starting more processes at once would make them compete for CPU and time out. */
 const startedAtOnce = 8;
 const calmMs = 10_000;
 const betweenMs = 3_000;
@@ -26,7 +26,7 @@ const additionsPerSecond = 10_000;
 export const exact: Campaign = {
   name: 'exact',
   describes:
-    '100 client processes in five languages add to one exact counter while nodes and connections break: 10,000 a second, and all exact',
+    '100 clients in five languages add to one exact counter during node and connection faults; it must stay exact and reach 10,000/s',
   defaults: { seconds: 7, keys: 1, rounds: 4, nodes: 3, clients: 100 },
   async run(options) {
     const { nodes, engine, say } = options;
@@ -45,7 +45,7 @@ export const exact: Campaign = {
       say(`${clients.length} client processes: ${chosen.join(', ')}`);
       await Promise.all(clients.map((client) => client.begin(linearizableBucket.name, key, inProgress)));
       const speed = await measureSpeed(cluster, clients);
-      say(`${Math.round(speed.perSecond).toLocaleString('en')} additions a second without a fault`);
+      say(`${Math.round(speed.perSecond).toLocaleString('en')} additions per second without faults`);
       await disturb(cluster, proxy, options);
       const added = await Promise.all(clients.map((client) => client.finish()));
       const acknowledged = added.reduce((sum, each) => sum + each.acknowledged, 0);
@@ -53,14 +53,14 @@ export const exact: Campaign = {
       const value = await counted(cluster);
       return [
         shown('client processes', clients.length),
-        shown('kinds of clients', chosen.length),
-        atLeast('additions a second without a fault', speed.perSecond, additionsPerSecond, ''),
+        shown('client languages', chosen.length),
+        atLeast('additions per second without faults', speed.perSecond, additionsPerSecond, ''),
         ...speed.figures,
         shown('additions acknowledged', acknowledged),
-        shown('additions whose outcome no client knows', unknown),
-        atMost('acknowledged additions that are gone', Math.max(0, acknowledged - value), 0, '', 0),
-        atMost('additions that counted twice', Math.max(0, value - acknowledged - unknown), 0, '', 0),
-        shown('additions of unknown outcome that count', Math.max(0, value - acknowledged)),
+        shown('additions with unknown outcome', unknown),
+        atMost('acknowledged additions lost', Math.max(0, acknowledged - value), 0, '', 0),
+        atMost('additions applied twice', Math.max(0, value - acknowledged - unknown), 0, '', 0),
+        shown('additions with unknown outcome that were applied', Math.max(0, value - acknowledged)),
       ];
     } finally {
       await Promise.all(clients.map((client) => client.end()));
@@ -68,7 +68,7 @@ export const exact: Campaign = {
   },
 };
 
-/** Each begins with another endpoint. Those that have started are in `clients`, also when one fails. */
+/** Starts each client on a different endpoint. Started clients are added to `clients` even if another one fails. */
 async function startClients(
   clients: AddingClient[],
   chosen: readonly Language[],
@@ -87,13 +87,13 @@ async function startClients(
   await Promise.all(Array.from({ length: startedAtOnce }, startInTurn));
 }
 
-/** What the counter gains, and what that costs whom. */
+/** Measures the counter's throughput and the CPU time that the processes use. */
 async function measureSpeed(
   cluster: SurvivalCluster,
   clients: readonly AddingClient[],
 ): Promise<{ readonly perSecond: number; readonly figures: readonly Figure[] }> {
-  await waitFor('additions count', 60_000, async () => (await counted(cluster)) > 0);
-  // Compilers take their time.
+  await waitFor('the counter increases', 60_000, async () => (await counted(cluster)) > 0);
+  // Allow time for JIT compilation.
   await pause(calmMs);
   const look = async () => ({
     ms: performance.now(),
@@ -107,9 +107,9 @@ async function measureSpeed(
   const used = new Map([...to.used].map(([who, all]) => [who, all - (from.used.get(who) ?? 0)]));
   const usedInAll = [...used.values()].reduce((sum, each) => sum + each, 0);
   const figures = [
-    // It says more than the speed when others use the machine, too.
-    shown('  for each second of processor time', (to.value - from.value) / usedInAll),
-    ...[...used].map(([who, own]) => shown(`  processor time of ${who}`, (100 * own) / seconds, '%')),
+    // This is more meaningful than throughput on a shared machine.
+    shown('  per CPU second', (to.value - from.value) / usedInAll),
+    ...[...used].map(([who, own]) => shown(`  CPU used by ${who}`, (100 * own) / seconds, '%')),
   ];
   return { perSecond: (to.value - from.value) / seconds, figures };
 }
@@ -124,7 +124,7 @@ function processorSeconds(
   return used;
 }
 
-/** In turn a node is killed, connections break, and a node stands still. Ends when all is well again. */
+/** Repeatedly kills a node, resets connections and pauses a node. Returns after the cluster has recovered. */
 async function disturb(
   cluster: SurvivalCluster,
   proxy: FaultProxy,
@@ -133,17 +133,17 @@ async function disturb(
   for (let round = 0; round < rounds; round++) {
     const number = round % cluster.nodes.length;
     const victim = cluster.node(number);
-    say(`${victim.id} is killed`);
+    say(`killing ${victim.id}`);
     await victim.kill('SIGKILL');
     await pause(betweenMs);
     cluster.chaos.start(number);
     await victim.ready();
     await cluster.allUp(120_000);
-    say('connections break');
+    say('resetting connections');
     proxy.reset();
     await pause(betweenMs);
     const other = cluster.node((number + 1) % cluster.nodes.length);
-    say(`${other.id} stands still`);
+    say(`pausing ${other.id}`);
     other.signal('SIGSTOP');
     await pause(seconds * 1000);
     other.signal('SIGCONT');

@@ -1,4 +1,4 @@
-/** A million keys leave a cluster through `kindred export`, go into a new one, and leave that: all lines must be the same. */
+/** Exports a million keys, imports them into a new cluster and exports them again. The two exports must be identical. */
 
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm, stat } from 'node:fs/promises';
@@ -18,7 +18,7 @@ const valueBytes = 100;
 
 export const exportAndImport: Campaign = {
   name: 'export',
-  describes: 'all keys are exported, imported into a new cluster, and exported again: nothing may differ',
+  describes: 'exports all keys, imports them into a new cluster and exports again; the exports must match',
   defaults: { seconds: 0, keys: 1_000_000, rounds: 1, nodes: 3 },
   async run({ nodes, engine, keys, say }) {
     const directory = await mkdtemp(join(tmpdir(), 'kindred-survive-export-'));
@@ -48,10 +48,10 @@ export const exportAndImport: Campaign = {
       const [first, second] = await Promise.all([endOf(file('first')), endOf(file('second'))]);
       return [
         atLeast('keys exported', first.records, keys, ''),
-        shown('exported a second', keys / exportSeconds),
-        shown('imported a second', keys / importSeconds),
-        shown('size of the file', (await stat(file('first'))).size / 1e6, 'MB'),
-        atLeast('keys exported from the other cluster', second.records, keys, ''),
+        shown('keys exported per second', keys / exportSeconds),
+        shown('keys imported per second', keys / importSeconds),
+        shown('file size', (await stat(file('first'))).size / 1e6, 'MB'),
+        atLeast('keys exported from the new cluster', second.records, keys, ''),
         atMost('checksums that differ', first.crc32 === second.crc32 ? 0 : 1, 0, '', 0),
       ];
     } finally {
@@ -64,7 +64,7 @@ function* keysOf(count: number): Generator<Buffer, void, undefined> {
   for (let at = 0; at < count; at++) yield Buffer.from(`user/${at}`);
 }
 
-/** Runs the command as a user does, and returns how many seconds it took. */
+/** Runs the CLI and returns the elapsed time in seconds. */
 async function kindred({ nodes }: SurvivalCluster, ...args: readonly string[]): Promise<number> {
   const endpoints = nodes.map(({ host, ports }) => `${host}:${ports.client}`).join(',');
   const startedMs = performance.now();
@@ -72,7 +72,7 @@ async function kindred({ nodes }: SurvivalCluster, ...args: readonly string[]): 
   return (performance.now() - startedMs) / 1000;
 }
 
-/** The last line. Both clusters have the same partitions, so records come in the same order, and their checksums can be compared. */
+/** Parses an export's last line. Both clusters have the same partitions, so the record order and the checksums must match. */
 async function endOf(path: string): Promise<{ readonly records: number; readonly crc32: string }> {
   let last = '';
   for await (const line of fileLines(path)) last = line;

@@ -1,4 +1,4 @@
-/** The members of a cluster change while clients read and write, as operators change them. */
+/** Changes a cluster's membership with the operator commands while clients read and write. */
 
 import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
@@ -10,7 +10,7 @@ import { present, replaceProgram } from './upgrade.ts';
 export const grow: Campaign = {
   name: 'grow',
   describes:
-    'while clients keep half of the processors busy, a node joins, one leaves, and one is lost and replaced: what moves, and what clients notice',
+    'adds, removes and replaces a node at 50% CPU load; measures the data moved and the effect on clients',
   defaults: { seconds: 10, keys: 20_000, rounds: 1, nodes: 3 },
   async run(options) {
     await using cluster = await SurvivalCluster.start(options);
@@ -28,13 +28,13 @@ export const grow: Campaign = {
 
 const nodesMost = 9;
 const nodesAtEnd = 3;
-/** Nine nodes share the processors that one had. */
+/** Use less load, because nine nodes share the cores that one node had. */
 const partForNine = 0.1;
 
 export const growResize: Campaign = {
   name: 'grow --resize',
   describes:
-    'from one node to nine and back to three, one by one, until none of the first six is left; nobody restarts',
+    'grows from one node to nine and shrinks to three, one node at a time and without restarts, until the first six are gone',
   defaults: { seconds: 1, keys: 1_000, rounds: 1, nodes: 1 },
   async run(options) {
     await using cluster = await SurvivalCluster.start(options);
@@ -43,14 +43,14 @@ export const growResize: Campaign = {
     while (growing.members.length < nodesMost) await world.see(() => growing.add());
     while (growing.members.length > nodesAtEnd)
       await world.see(() => growing.remove(growing.members[0] as RealNode));
-    return await world.end('of all changes');
+    return await world.end('across all changes');
   },
 };
 
 export const growUpgraded: Campaign = {
   name: 'grow --upgrade',
   describes:
-    'a cluster of an earlier release is upgraded node by node, with its data and its file, and grows by one node',
+    'upgrades an earlier release node by node, keeping its data and configuration, and then adds a node',
   defaults: { seconds: 5, keys: 5_000, rounds: 1, nodes: 3 },
   async run(options) {
     const checkout = await checkoutOfRelease(releaseCommits[options.from ?? (releases.at(-1) as Release)]);

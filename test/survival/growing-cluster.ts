@@ -1,4 +1,4 @@
-/** A cluster whose members change as operators change them, with `kindred server --join` and `kindred cluster`, and how each change goes. */
+/** Changes membership with `kindred server --join` and `kindred cluster`, and records the progress of each change. */
 
 import { rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -25,7 +25,7 @@ const processMsMax = 120_000;
 /** Part of what `kindred cluster plan --json` prints. */
 interface Plan {
   readonly id: string;
-  /** With copies of partitions. */
+  /** The members and their numbers of partition replicas. */
   readonly members: readonly {
     readonly id: string;
     readonly copiesBefore: number;
@@ -33,28 +33,28 @@ interface Plan {
   }[];
 }
 
-/** One change of the members, from `apply` to its end. Times are milliseconds since 1970. */
+/** One membership change, from `apply` to completion. Times are Unix milliseconds. */
 export interface ChangeSeen {
   readonly name: string;
-  /** When the first node was touched: killed, say. */
+  /** When the first node was affected, for example by being killed. */
   readonly touchedMs: number;
   readonly appliedMs: number;
   readonly endedMs: number;
   readonly bothMs: number;
-  /** The share of all keys that the node which comes or goes has a copy of. */
+  /** The fraction of all keys that the joining or leaving node stores. */
   readonly share: number;
-  /** Records that were copied, and keys that comparisons repaired. */
+  /** The number of records copied plus the number of keys repaired by anti-entropy. */
   readonly moved: number;
 }
 
 export class GrowingCluster {
-  /** The present ones: always the same array. */
+  /** The current members. The array is updated in place. */
   readonly members: RealNode[];
   readonly #cluster: SurvivalCluster;
   readonly #say: (line: string) => void;
   readonly #onMembers: (came: RealNode | undefined) => void;
 
-  /** `onMembers`: clients should know other nodes from now on, and this one if one came. */
+  /** `onMembers` is called when clients need new endpoints, and receives the new node if one joined. */
   constructor(
     cluster: SurvivalCluster,
     say: (line: string) => void,
@@ -80,11 +80,11 @@ export class GrowingCluster {
       touchedMs,
     });
     const code = await Promise.race([node.exited, pause(processMsMax)]);
-    if (code !== 0) throw new Error(`${node.id} was removed, and ended with ${code}:\n${node.log}`);
+    if (code !== 0) throw new Error(`${node.id} was removed and exited with ${code}:\n${node.log}`);
     return seen;
   }
 
-  /** Kills the node and deletes its disk; another one takes its place. `onLost` is called between the two. */
+  /** Kills a node, deletes its disk, calls `onLost`, and then replaces the node. */
   async replaceLost(lost: RealNode, onLost: () => void): Promise<ChangeSeen> {
     const touchedMs = epochMs();
     await lost.kill('SIGKILL');
@@ -97,10 +97,10 @@ export class GrowingCluster {
     return await this.#change(name, flags, { node, comes: node, touchedMs });
   }
 
-  /** Starts a node, and returns when members know that it waits. */
+  /** Starts a node and waits until all members list it as waiting to join. */
   async #startWaiting(): Promise<RealNode> {
     const node = await this.#cluster.chaos.join(this.members[0] as RealNode);
-    await waitFor(`all members know that ${node.id} waits`, processMsMax, async () => {
+    await waitFor(`all members list ${node.id} as waiting`, processMsMax, async () => {
       const all = await Promise.all(this.members.map((member) => statusOf(member)));
       return all.every(({ members }) =>
         members.some(({ id, state }) => id === node.id && state === MemberState.MEMBER_STATE_WAITING),
@@ -135,7 +135,7 @@ export class GrowingCluster {
     if (goes !== undefined) this.#leave(goes);
     const planned = plan.members.find(({ id }) => id === node.id);
     const copies = goes === undefined ? planned?.copiesAfter : planned?.copiesBefore;
-    if (copies === undefined) throw new Error(`the plan does not name ${node.id}: ${JSON.stringify(plan)}`);
+    if (copies === undefined) throw new Error(`the plan does not include ${node.id}: ${JSON.stringify(plan)}`);
     const partitions = await this.#partitions();
     const moved = records + (await repaired()) - repairedBefore;
     return { name, touchedMs, appliedMs, endedMs, bothMs, share: copies / partitions, moved };
@@ -155,7 +155,7 @@ export class GrowingCluster {
     const all = [main, 'cluster', ...args, '--json', '--timeout', '30s', ...endpoints];
     const { exitCode, output } = await runCommand(process.execPath, all);
     if (exitCode !== 0)
-      throw new Error(`kindred cluster ${args.join(' ')} ended with ${exitCode}: ${output}`);
+      throw new Error(`kindred cluster ${args.join(' ')} exited with ${exitCode}: ${output}`);
     return JSON.parse(output.slice(output.indexOf('{')));
   }
 
@@ -170,20 +170,20 @@ export class GrowingCluster {
   }
 }
 
-/** Rejects when one of the nodes ends, with what it logged. */
+/** Rejects with a node's log if that node exits. */
 async function endedUnasked(nodes: readonly RealNode[]): Promise<never> {
   const [node, code] = await Promise.race(nodes.map(async (each) => [each, await each.exited] as const));
-  throw new Error(`${node.id} ended with ${code}, and nobody had asked it to:\n${node.log}`);
+  throw new Error(`${node.id} exited unexpectedly with ${code}:\n${node.log}`);
 }
 
 async function statusOf(node: RealNode): Promise<ClusterStatus> {
   const service = createClient(ClusterServiceDefinition, node.channel);
   const { status } = await service.getClusterStatus({}, { signal: AbortSignal.timeout(askMs) });
-  if (status === undefined) throw new Error('assertion failed: a status was answered');
+  if (status === undefined) throw new Error('assertion failed: the response has no status');
   return status;
 }
 
-/** Looks at a change until it has ended. */
+/** Polls a change until it completes. */
 async function watched(
   through: RealNode,
   mapNumber: number,
@@ -209,7 +209,7 @@ async function watched(
       status.change?.state !== ClusterChange_State.STATE_RUNNING
     ) {
       if (status.change?.state === ClusterChange_State.STATE_ABORTED)
-        throw new Error('the change was taken back');
+        throw new Error('the change was aborted');
       return {
         endedMs: nowMs,
         bothMs,
@@ -218,7 +218,7 @@ async function watched(
     }
     if (nowMs - fromMs > changeMsMax) {
       throw new Error(
-        `the change has not ended in ${changeMsMax / 60_000} min: ${status?.waitsFor.join('; ')}`,
+        `the change did not complete within ${changeMsMax / 60_000} min: ${status?.waitsFor.join('; ')}`,
       );
     }
     lookedMs = nowMs;

@@ -4,7 +4,7 @@ import type { ChangeSeen } from './growing-cluster.ts';
 import { assessmentFigures, changeFigures, worstFigures } from './growing-world.ts';
 import type { ResponseLog } from './response-log.ts';
 
-/** One read and one write each 10 ms for ten seconds, which take so long from the fifth second on. */
+/** Builds ten seconds of one read and one write every 10 ms. From the fifth second on, they take `laterMs`. */
 function responses(laterMs: number): ResponseLog {
   const endedMs = Array.from({ length: 2_000 }, (_, index) => Math.floor(index / 2) * 10);
   return {
@@ -28,44 +28,44 @@ const seen: ChangeSeen = {
 const broken = (figures: readonly Figure[]): readonly string[] =>
   figures.filter(({ kept }) => !kept).map(({ what }) => what);
 
-test('a change that keeps all promises, and what each broken one is called', () => {
+test('accepts a change within all limits, and names each limit that is exceeded', () => {
   const sizes = { records: 1_000, seconds: 3 };
   expect(broken(changeFigures(seen, responses(3), sizes))).toEqual([]);
   expect(broken(changeFigures(seen, responses(5), sizes))).toEqual([
-    'n4 joins: p99 of reads meanwhile',
-    'n4 joins: p99 of writes meanwhile',
+    'n4 joins: read p99 during the change',
+    'n4 joins: write p99 during the change',
   ]);
-  // A fifth more than 750.
+  // The limit is 20% more than 750.
   expect(broken(changeFigures({ ...seen, moved: 901 }, responses(2), sizes))).toEqual([
     'n4 joins: records moved',
   ]);
   const slow = { ...seen, endedMs: 65_001, bothMs: 5_001 };
   expect(broken(changeFigures(slow, responses(2), sizes))).toEqual([
     'n4 joins: time',
-    'n4 joins: time in which old and new owners decide',
+    'n4 joins: time in the joint phase',
   ]);
 });
 
-test('of many changes the worst of each figure is judged', () => {
+test('checks the worst value of each measurement across several changes', () => {
   const changes = [seen, { ...seen, bothMs: 6_000 }, { ...seen, moved: 901 }, seen];
-  expect(broken(worstFigures('of all changes', changes, responses(2), 1_000))).toEqual([
-    'most of all changes: records moved, of the share',
-    'most of all changes: time in which old and new owners decide',
+  expect(broken(worstFigures('across all changes', changes, responses(2), 1_000))).toEqual([
+    "maximum across all changes: records moved, relative to the node's share",
+    'maximum across all changes: time in the joint phase',
   ]);
 });
 
-test('each kind of broken promise has a row, and so has a run in which nothing was judged', () => {
+test('reports each kind of violation, and fails a run that checked nothing', () => {
   const counts = { acknowledged: 500, unknown: 0, notApplied: 0, readsDone: 500, readsFailed: 0 };
   const none = { lost: [], untrue: [], other: [] };
   expect(broken(assessmentFigures(none, { counts }, 0))).toEqual([]);
   const other = ['quorum-reads-never-go-back: default/k: read 7 knew', 'replicas-converge: default/k: n1'];
   const all = { lost: ['acknowledged-not-lost: default/k'], untrue: ['error-reports: default/k'], other };
   expect(broken(assessmentFigures(all, { counts: { ...counts, readsDone: 0 } }, 1))).toEqual([
-    'judged reads that were answered',
+    'checked reads that succeeded',
     'acknowledged writes lost',
-    'keys of the first filling that cannot be read',
-    'errors that said something wrong',
-    'reads at QUORUM that went back',
-    'other promises broken',
+    'preloaded keys that cannot be read',
+    'errors with an incorrect outcome',
+    'non-monotonic reads at QUORUM',
+    'other violations',
   ]);
 });

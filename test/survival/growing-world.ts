@@ -1,6 +1,6 @@
 /**
- * A cluster whose members change, with clients of two kinds: many steady ones, whose latencies say what they notice, and some whose whole
- * history the checkers of the simulator judge.
+ * A cluster with changing membership and two kinds of clients. Steady clients measure latency, and the other clients record a full
+ * history for the simulator's checkers.
  */
 
 import { availableParallelism } from 'node:os';
@@ -20,14 +20,13 @@ const peakMs = 4_000;
 const checkedPauseMs = 400;
 const busyMs = 3_000;
 const perSecondMin = 50;
-/** After a change, nodes may still have something to finish. */
+/** Nodes may still have work to finish after a change. */
 const calmMs = 1_000;
 const movedMax = 1.2;
 const changeSecondsMax = 60;
 const bothSecondsMax = 5;
 const sentencesMax = 10;
 
-/** A cluster with both kinds of clients, and the changes that it has seen. */
 export class GrowingWorld {
   readonly growing: GrowingCluster;
   readonly checked: ChaosLoad;
@@ -52,7 +51,7 @@ export class GrowingWorld {
     });
   }
 
-  /** Fills the cluster, and has clients keep this part of the processors busy. */
+  /** Preloads the cluster, and starts enough load to keep the given fraction of the cores busy. */
   static async start(
     cluster: SurvivalCluster,
     options: CampaignOptions,
@@ -84,13 +83,13 @@ export class GrowingWorld {
     const busy = await this.#keepBusy(part);
     say(`the peak is ${Math.round(this.#peak)} operations/s`);
     say(
-      `${Math.round(this.#perSecond)} operations/s keep ${Math.round(100 * busy)} % of the processors busy`,
+      `${Math.round(this.#perSecond)} operations/s keep ${Math.round(100 * busy)} % of the cores busy`,
     );
   }
 
   /**
-   * Finds the rate that keeps this part of the processors busy, or the next lower one. It is far less than that part of the peak: at the peak
-   * many requests share what each of them costs alone.
+   * Finds the highest rate that keeps at most this fraction of the cores busy. That is far below the same fraction of peak
+   * throughput, because batching makes requests cheaper at the peak.
    */
   async #keepBusy(part: number): Promise<number> {
     const { members } = this.growing;
@@ -105,7 +104,7 @@ export class GrowingWorld {
     }
   }
 
-  /** Lets clients run for a while, and then the change. Keys of earlier changes are not written any more. */
+  /** Runs the clients for a while, and then makes the change. Each change uses new keys. */
   async see(change: () => Promise<ChangeSeen>): Promise<void> {
     const { seconds, say } = this.#options;
     await this.checked.startRound(this.#seen.length + 2);
@@ -115,20 +114,20 @@ export class GrowingWorld {
     say(`${seen.name}: ${((seen.endedMs - seen.appliedMs) / 1000).toFixed(1)} s, ${seen.moved} records`);
   }
 
-  /** Ends the load and has everything judged. With `together`, all changes have one row a figure, called so. */
+  /** Stops the load and runs the checkers. If `together` is set, reports the worst value across all changes under that label. */
   async end(together?: string): Promise<readonly Figure[]> {
     const { keys, seconds, say } = this.#options;
     const responses = await this.#steady.end();
     await this.checked.stop();
     const gone = await this.#steady.countGone(this.growing.members);
-    say(`now every history is judged: ${this.checked.keys} keys`);
+    say(`checking the histories of ${this.checked.keys} keys`);
     const findings = await this.checked.check();
     const { lost, untrue, other } = findings;
-    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`WRONG: ${sentence}`);
+    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`VIOLATION: ${sentence}`);
     const records = keys + this.checked.keys;
     return [
-      shown('peak of the cluster', this.#peak, 'operations/s'),
-      shown('load of the clients', this.#perSecond, 'operations/s'),
+      shown('peak throughput', this.#peak, 'operations/s'),
+      shown('client load', this.#perSecond, 'operations/s'),
       ...(together === undefined
         ? this.#seen.flatMap((seen) => changeFigures(seen, responses, { records, seconds }))
         : worstFigures(together, this.#seen, responses, records)),
@@ -142,7 +141,7 @@ export class GrowingWorld {
   }
 }
 
-/** What one change moved, how long it took, and what clients noticed. */
+/** Reports one change's data movement, duration and effect on clients. */
 export function changeFigures(
   { name, touchedMs, appliedMs, endedMs, bothMs, share, moved }: ChangeSeen,
   responses: ResponseLog,
@@ -154,17 +153,17 @@ export function changeFigures(
   return [
     atMost(`${name}: records moved`, moved, movedMax * share * records, '', 0),
     atMost(`${name}: time`, (endedMs - appliedMs) / 1000, changeSecondsMax, 's'),
-    atMost(`${name}: time in which old and new owners decide`, bothMs / 1000, bothSecondsMax, 's'),
-    shown(`${name}: p99 of reads before`, before.readP99Ms, 'ms', 1),
-    atMost(`${name}: p99 of reads meanwhile`, during.readP99Ms, 2 * before.readP99Ms, 'ms'),
-    shown(`${name}: p99 of writes before`, before.writeP99Ms, 'ms', 1),
-    atMost(`${name}: p99 of writes meanwhile`, during.writeP99Ms, 2 * before.writeP99Ms, 'ms'),
-    shown(`${name}: longest time without any answer`, whole.longestGapMs, 'ms'),
-    shown(`${name}: calls that failed`, `${whole.failed} of ${whole.operations + whole.failed}`),
+    atMost(`${name}: time in the joint phase`, bothMs / 1000, bothSecondsMax, 's'),
+    shown(`${name}: read p99 before the change`, before.readP99Ms, 'ms', 1),
+    atMost(`${name}: read p99 during the change`, during.readP99Ms, 2 * before.readP99Ms, 'ms'),
+    shown(`${name}: write p99 before the change`, before.writeP99Ms, 'ms', 1),
+    atMost(`${name}: write p99 during the change`, during.writeP99Ms, 2 * before.writeP99Ms, 'ms'),
+    shown(`${name}: longest time without a response`, whole.longestGapMs, 'ms'),
+    shown(`${name}: failed calls`, `${whole.failed} of ${whole.operations + whole.failed}`),
   ];
 }
 
-/** The worst of many changes. */
+/** Reports the worst values across several changes. */
 export function worstFigures(
   name: string,
   changes: readonly ChangeSeen[],
@@ -178,36 +177,36 @@ export function worstFigures(
   const failed = noticed.reduce((sum, each) => sum + each.failed, 0);
   const operations = noticed.reduce((sum, each) => sum + each.operations, 0);
   return [
-    shown('changes of the members', changes.length),
+    shown('membership changes', changes.length),
     atMost(
-      `most ${name}: records moved, of the share`,
+      `maximum ${name}: records moved, relative to the node's share`,
       most(({ moved, share }) => moved / (share * records)),
       movedMax,
       '',
       2,
     ),
     atMost(
-      `most ${name}: time`,
+      `maximum ${name}: time`,
       most(({ appliedMs, endedMs }) => endedMs - appliedMs) / 1000,
       changeSecondsMax,
       's',
     ),
     atMost(
-      `most ${name}: time in which old and new owners decide`,
+      `maximum ${name}: time in the joint phase`,
       most(({ bothMs }) => bothMs) / 1000,
       bothSecondsMax,
       's',
     ),
     shown(
-      `most ${name}: time without any answer`,
+      `maximum ${name}: time without a response`,
       Math.max(...noticed.map(({ longestGapMs }) => longestGapMs)),
       'ms',
     ),
-    shown('calls that failed', `${failed} of ${operations + failed}`),
+    shown('failed calls', `${failed} of ${operations + failed}`),
   ];
 }
 
-/** What the checkers say, and what they had to judge. */
+/** Reports the checkers' findings and the number of operations that they checked. */
 export function assessmentFigures(
   { lost, untrue, other }: Findings,
   { counts }: Pick<ChaosLoad, 'counts'>,
@@ -215,12 +214,12 @@ export function assessmentFigures(
 ): readonly Figure[] {
   const wentBack = other.filter((sentence) => sentence.startsWith('quorum-reads-never-go-back'));
   return [
-    atLeast('judged writes that were acknowledged', counts.acknowledged, 100, ''),
-    atLeast('judged reads that were answered', counts.readsDone, 100, ''),
+    atLeast('checked writes that were acknowledged', counts.acknowledged, 100, ''),
+    atLeast('checked reads that succeeded', counts.readsDone, 100, ''),
     atMost('acknowledged writes lost', lost.length, 0, '', 0),
-    atMost('keys of the first filling that cannot be read', gone, 0, '', 0),
-    atMost('errors that said something wrong', untrue.length, 0, '', 0),
-    atMost('reads at QUORUM that went back', wentBack.length, 0, '', 0),
-    atMost('other promises broken', other.length - wentBack.length, 0, '', 0),
+    atMost('preloaded keys that cannot be read', gone, 0, '', 0),
+    atMost('errors with an incorrect outcome', untrue.length, 0, '', 0),
+    atMost('non-monotonic reads at QUORUM', wentBack.length, 0, '', 0),
+    atMost('other violations', other.length - wentBack.length, 0, '', 0),
   ];
 }

@@ -1,7 +1,4 @@
-/**
- * Clients of the simulator race on linearizable keys of real nodes, during all kinds of faults. Could the operations on each key
- * have happened one at a time?
- */
+/** Runs the simulator's clients against linearizable keys on real nodes during faults, and checks each key's history. */
 
 import { systemEnv } from '../../src/env/system-env.ts';
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
@@ -20,7 +17,7 @@ const keysOfRace = 3;
 const operationsOfKey = 200;
 const racesAtOnce = 8;
 const pauseMs = 5;
-/** All processes have the clock of this machine, and clients round to milliseconds. */
+/** All processes share this machine's clock, and clients round to milliseconds. */
 const clockErrorMs = 50;
 const undecidedShareMax = 0.01;
 const sentencesMax = 10;
@@ -28,7 +25,7 @@ const sentencesMax = 10;
 export const histories: Campaign = {
   name: 'histories',
   describes:
-    'clients race on linearizable keys during kills, pauses, cut cables, emptied disks and changes of owners: each history has an order',
+    'clients race on linearizable keys during kills, pauses, network cuts, disk wipes and rebalancing; each history must be linearizable',
   defaults: { seconds: 3, keys: 1_000, rounds: 1 },
   async run(options) {
     const { nodes, engine, keys, rounds, seed, say } = options;
@@ -60,9 +57,9 @@ export const histories: Campaign = {
     for (const transport of transports) transport.close();
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
     const attempts = recorder.keyAttempts;
-    say(`judging ${attempts.length.toLocaleString('en')} operations`);
+    say(`checking ${attempts.length.toLocaleString('en')} operations`);
     const { violations, undecided } = checkLinearizableKeys(attempts, clockErrorMs);
-    for (const { key, message } of violations.slice(0, sentencesMax)) say(`WRONG: ${key}: ${message}`);
+    for (const { key, message } of violations.slice(0, sentencesMax)) say(`VIOLATION: ${key}: ${message}`);
     const applied = attempts.filter(({ outcome }) => outcome.kind === 'applied').length;
     return [
       shown('histories', races * keysOfRace),
@@ -70,12 +67,12 @@ export const histories: Campaign = {
       atLeast('writes that were applied', applied, attempts.length / 10, ''),
       shown('rounds of all five faults', roundsDone),
       atMost('violations', violations.length, 0, '', 0),
-      atMost('histories that are undecided', undecided, undecidedShareMax * races * keysOfRace, '', 0),
+      atMost('histories with an inconclusive check', undecided, undecidedShareMax * races * keysOfRace, '', 0),
     ];
   },
 };
 
-/** Some clients use a few keys that nobody else does. */
+/** Runs a group of clients on a few keys that no other group uses. */
 async function race(
   number: number,
   random: SeededRandom,
@@ -94,7 +91,7 @@ async function race(
   );
 }
 
-/** One fault of each kind. Each round begins with another node. */
+/** Injects one fault of each kind. Each round starts with a different node. */
 async function disturb(
   cluster: SurvivalCluster,
   round: number,
@@ -106,9 +103,9 @@ async function disturb(
     await suffer(cluster, { fault, number, ms: seconds * 1000 });
     number = (number + 1) % nodes;
   }
-  say(`${cluster.node(number).id}: an empty disk`);
+  say(`${cluster.node(number).id}: disk wipe`);
   await emptyDisk(cluster, number);
   const weight = round % 2 === 0 ? 2 : 1;
-  say(`${cluster.node(0).id}: the weight ${weight}`);
+  say(`${cluster.node(0).id}: changing the weight to ${weight}`);
   await changeWeight(cluster.node(0), weight);
 }

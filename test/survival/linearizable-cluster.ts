@@ -1,4 +1,4 @@
-/** A cluster with a linearizable bucket, and the faults that the campaigns about such buckets share. */
+/** The cluster setup and faults that the linearizable campaigns share. */
 
 import { rmSync } from 'node:fs';
 import { createClient } from 'nice-grpc';
@@ -14,22 +14,22 @@ import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { SurvivalCluster, type SurvivalClusterOptions, waitFor } from './survival-cluster.ts';
 
-export type NodeFault = 'kill -9' | 'SIGSTOP' | 'a cut cable';
+export type NodeFault = 'kill -9' | 'SIGSTOP' | 'network cut';
 
-export const nodeFaults: readonly NodeFault[] = ['kill -9', 'SIGSTOP', 'a cut cable'];
+export const nodeFaults: readonly NodeFault[] = ['kill -9', 'SIGSTOP', 'network cut'];
 
 const askMs = 5_000;
 const upWithinMs = 120_000;
 const mapWithinMs = 900_000;
-/** One map names the new store, and the next one gives it the vote: see core/cluster-map/voting-stores.ts. */
+/** One cluster map lists the new store, and the next one lets it vote. See core/cluster-map/voting-stores.ts. */
 const mapsUntilVote = 2;
 
-/** Resolves when the bucket can be written. */
+/** Resolves when the bucket accepts writes. */
 export async function startLinearizable(options: SurvivalClusterOptions): Promise<SurvivalCluster> {
   await using stack = new AsyncDisposableStack();
   const cluster = stack.use(await SurvivalCluster.start({ ...options, buckets: [linearizableBucket] }));
   await cluster.allUp(upWithinMs);
-  await waitFor('a map names the voters', upWithinMs, async () => {
+  await waitFor('a cluster map lists the voting stores', upWithinMs, async () => {
     const statuses = await Promise.all(cluster.nodes.map(statusOf));
     return statuses.every(({ mapNumber }) => mapNumber > 1);
   });
@@ -37,7 +37,7 @@ export async function startLinearizable(options: SurvivalClusterOptions): Promis
   return cluster;
 }
 
-/** Has a node suffer a fault for some time. `look` is called just before the fault ends. Resolves when all nodes are up again. */
+/** Applies a fault to a node for a while, and calls `look` just before it ends. Resolves when all nodes are up again. */
 export async function suffer(
   cluster: SurvivalCluster,
   { fault, number, ms }: { readonly fault: NodeFault; readonly number: number; readonly ms: number },
@@ -51,7 +51,7 @@ export async function suffer(
   await cluster.allUp(upWithinMs);
 }
 
-/** Returns what ends the fault. */
+/** Starts a fault and returns a function that ends it. */
 async function begin(
   { chaos, nodes }: SurvivalCluster,
   fault: NodeFault,
@@ -65,7 +65,7 @@ async function begin(
     case 'SIGSTOP':
       victim.signal('SIGSTOP');
       return () => victim.signal('SIGCONT');
-    case 'a cut cable': {
+    case 'network cut': {
       const others = [...nodes.keys()].filter((other) => other !== number);
       await chaos.network.cut([...linksBetween([number], others), ...linksBetween(others, [number])]);
       return () => chaos.network.heal();
@@ -73,7 +73,7 @@ async function begin(
   }
 }
 
-/** Starts a node again with an empty disk. Returns the milliseconds from that start until its new store votes. */
+/** Restarts a node with an empty disk. Returns the time in milliseconds until its new store votes. */
 export async function emptyDisk(cluster: SurvivalCluster, number: number): Promise<number> {
   const victim = cluster.node(number);
   const witness = cluster.others(victim)[0] as RealNode;
@@ -89,14 +89,14 @@ export async function emptyDisk(cluster: SurvivalCluster, number: number): Promi
   return tookMs;
 }
 
-/** Gives a node another weight, so that keys get other owners. Resolves when the change has ended. */
+/** Changes a node's weight, which moves keys between nodes. Resolves when the change is complete. */
 export async function changeWeight(node: RealNode, weight: number): Promise<void> {
   const service = serviceOf(node);
   const inTime = { signal: AbortSignal.timeout(upWithinMs) };
   const { plan } = await service.planChange({ weights: { [node.id]: weight } }, inTime);
-  if (plan === undefined) throw new Error('assertion failed: a plan was answered');
+  if (plan === undefined) throw new Error('assertion failed: the response has no plan');
   await service.applyChange({ planId: plan.id }, inTime);
-  await waitFor(`${node.id} has the weight ${weight}`, mapWithinMs, async () => {
+  await waitFor(`${node.id} has weight ${weight}`, mapWithinMs, async () => {
     const { mapNumber, change } = await statusOf(node);
     return mapNumber > plan.mapNumber && change?.state === ClusterChange_State.STATE_DONE;
   });
@@ -108,6 +108,6 @@ function serviceOf(node: RealNode): ClusterServiceClient {
 
 async function statusOf(node: RealNode): Promise<ClusterStatus> {
   const { status } = await serviceOf(node).getClusterStatus({}, { signal: AbortSignal.timeout(askMs) });
-  if (status === undefined) throw new Error('assertion failed: a status was answered');
+  if (status === undefined) throw new Error('assertion failed: the response has no status');
   return status;
 }

@@ -1,6 +1,6 @@
 /**
- * Clients add 1 to linearizable keys by compare-and-set, while their leaders are killed, stand still and are cut off. Do writes go on soon, does
- * each count once, and do revisions grow, as fencing tokens have to?
+ * Clients increment linearizable keys by compare-and-set while leaders are killed, paused and partitioned. Writes must resume
+ * quickly, each must count once, and revisions must increase so that they work as fencing tokens.
  */
 
 import { randomBytes, randomInt } from 'node:crypto';
@@ -13,19 +13,19 @@ import { type NodeFault, nodeFaults, startLinearizable, suffer } from './lineari
 import { waitFor } from './survival-cluster.ts';
 
 /**
- * A write that was sent to a silent leader waits until its client gives up. With equal times all clients would do so together, and the
- * figures would be multiples of that time.
+ * A write to an unresponsive leader blocks until the client times out. The timeouts vary, because otherwise all clients would give
+ * up together and the results would be multiples of the timeout.
  */
 const responseMsMin = 500;
 const responseMsMax = 1_000;
 const withoutWriteSeconds = 2;
-/** A request that fails is sent again through the next node, with the same id. After so many attempts its outcome is unknown. */
+/** A failed request is retried through the next node with the same ID. After this many attempts, its outcome is unknown. */
 const attemptsMax = 10;
 
 export const linearizable: Campaign = {
   name: 'linearizable',
   describes:
-    'compare-and-set while leaders are killed, stand still and are cut off: writes go on within 2 s, and each counts once',
+    'compare-and-set while leaders are killed, paused and partitioned; writes must resume within 2 s, and each must count once',
   defaults: { seconds: 5, keys: 3, rounds: 5, clients: 50 },
   async run({ nodes, engine, seconds, keys: count, rounds, clients: wanted = count, say }) {
     await using cluster = await startLinearizable({ nodes, engine, cuttable: true });
@@ -52,7 +52,7 @@ export const linearizable: Campaign = {
           });
           const contended = keys.reduce((sum, key) => sum + key.contended, 0);
           say(
-            `${leader}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms, ${contended} writes broken off`,
+            `${leader}, ${fault}: longest write gap ${Math.round(withoutMs)} ms, ${contended} writes interrupted`,
           );
           contendedMost = Math.max(contendedMost, contended);
           longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
@@ -75,39 +75,39 @@ export const linearizable: Campaign = {
       sum.twice += Math.max(0, value - key.acknowledged - key.unknown);
       sum.older += key.olderRevisions;
     }
-    const without = 'longest time without an acknowledged write of a key, after';
+    const without = "longest gap in a key's acknowledged writes after";
     return [
       atLeast('additions acknowledged', sum.acknowledged, 1, ''),
-      shown('additions whose outcome no client knows', sum.unknown),
+      shown('additions with unknown outcome', sum.unknown),
       ...[...longest].map(([fault, ms]) =>
         atMost(`${without} ${fault}`, ms / 1000, withoutWriteSeconds, 's'),
       ),
-      atMost('writes that changes of the leader broke off, most in one fault', contendedMost, wanted, '', 0),
-      atMost('acknowledged additions that are gone', sum.lost, 0, '', 0),
-      atMost('additions that counted twice', sum.twice, 0, '', 0),
-      atMost('revisions that are not greater than an earlier one', sum.older, 0, '', 0),
+      atMost('most writes interrupted by leader changes in one fault', contendedMost, wanted, '', 0),
+      atMost('acknowledged additions lost', sum.lost, 0, '', 0),
+      atMost('additions applied twice', sum.twice, 0, '', 0),
+      atMost('revisions that did not increase', sum.older, 0, '', 0),
     ];
   },
 };
 
-/** One request to add 1 to what a client has read. */
+/** A request to add 1 to the value that a client has read. */
 interface Addition {
   readonly value: number;
   readonly revision: number;
   readonly requestId: Uint8Array;
-  /** The greatest revision that was acknowledged to anybody before the first attempt. */
+  /** The highest revision acknowledged to any client before the first attempt. */
   readonly revisionBefore: number;
 }
 
-/** A number that clients add 1 to. */
+/** A key that clients increment. */
 class AddedKey {
   readonly name: string;
   acknowledged = 0;
   unknown = 0;
   olderRevisions = 0;
-  /** The node that made the last acknowledged write. */
+  /** The node that led the last acknowledged write. */
   leader = '';
-  /** Writes that were under way when another node took the lead, since `watch`. */
+  /** The number of writes interrupted by a leader change since `watch` was called. */
   contended = 0;
   #revision = 0;
   #writtenMs = 0;
@@ -117,7 +117,7 @@ class AddedKey {
     this.name = name;
   }
 
-  /** From now on counts what `longestWithoutMs` answers. */
+  /** Starts a new measurement for `longestWithoutMs`. */
   watch(): void {
     this.#writtenMs = performance.now();
     this.#longestMs = 0;
@@ -134,7 +134,7 @@ class AddedKey {
     return { value: body?.$case === 'value' ? Number(Buffer.from(body.value.data)) : 0, revision };
   }
 
-  /** One client. It keeps to a node until that does not answer. */
+  /** Runs one client, which uses the same node until that node stops responding. */
   async add(nodes: readonly RealNode[], first: number, ended: AbortSignal): Promise<void> {
     let at = first;
     const node = (): RealNode => nodes[at % nodes.length] as RealNode;
@@ -156,7 +156,7 @@ class AddedKey {
     }
   }
 
-  /** False if there is no answer. */
+  /** Returns false if there is no response. */
   async #put(node: RealNode, addition: Addition, retry: boolean): Promise<boolean> {
     const { value, revision, requestId, revisionBefore } = addition;
     const request = {

@@ -1,13 +1,13 @@
-/** One client of the campaign `lock`, started as `lock-process.ts BUCKET TTL_MS ENDPOINT...`. It takes the lock again and again. */
+/** A client of the `lock` campaign that acquires the lock repeatedly. Usage: `lock-process.ts BUCKET TTL_MS ENDPOINT...`. */
 
 import { once } from 'node:events';
 import { Client, KindredError } from '../../clients/typescript/src/index.ts';
 
-/** The parent answers each of them. */
+/** The parent responds to every message. */
 export type LockMessage =
   | { readonly kind: 'ready' }
   | { readonly kind: 'failed'; readonly why: string }
-  /** `write`: to what the lock protects. It is sent without a look at the lock, as by a holder that stood still just after its look. */
+  /** `write` targets the protected resource without checking the lock, like a holder that was paused right after its check. */
   | { readonly kind: 'taken' | 'write'; readonly token: number };
 
 const [bucket = '', ttlMs, ...endpoints] = process.argv.slice(2);
@@ -20,7 +20,7 @@ for (;;) {
     await tell({ kind: 'taken', token: held.token });
     await tell({ kind: 'write', token: held.token });
   } catch (error) {
-    // On a busy machine an answer may take longer than the lock lives. Then this client tries again.
+    // On a busy machine, a response can take longer than the lock's TTL. The client then retries.
     if (!(error instanceof KindredError)) throw error;
     await tell({ kind: 'failed', why: error.message });
   }

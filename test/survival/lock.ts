@@ -1,6 +1,6 @@
 /**
- * Client processes take one lock in turn, and its holder is stopped again and again until another one has it. Do the tokens let what
- * the lock protects tell the new holder from the old one?
+ * Clients compete for one lock, and its holder is repeatedly paused until another client acquires it. Fencing tokens must let the
+ * protected resource distinguish the new holder from the old one.
  */
 
 import { type ChildProcess, fork } from 'node:child_process';
@@ -17,7 +17,7 @@ const takenWithinMs = 120_000;
 export const lock: Campaign = {
   name: 'lock',
   describes:
-    'clients take a lock whose holder is stopped again and again: each new holder has a greater token',
+    'clients compete for a lock whose holder is repeatedly paused; each new holder must get a greater token',
   defaults: { seconds: 1, keys: 1, rounds: 20, clients: 20 },
   async run({ nodes, engine, seconds, rounds, clients = 2, say }) {
     await using cluster = await startLinearizable({ nodes, engine });
@@ -27,14 +27,14 @@ export const lock: Campaign = {
     const processes = Array.from({ length: clients }, () => {
       const child = fork(program, [linearizableBucket.name, String(ttlMs), ...endpoints]);
       endWithThisProcess(child);
-      // A stopped process does not notice that this one has gone.
+      // A paused process wouldn't notice that its parent has exited.
       cluster.chaos.directory.note(child.pid);
       return child.on('message', (message: LockMessage) => resource.hear(child, message));
     });
     try {
       for (let round = 0; round < rounds; round++) {
-        await waitFor('somebody takes the lock', takenWithinMs, resource.stopNextHolder());
-        await waitFor('another one takes it', ttlMs + takenWithinMs, async () => resource.isStoppedOutbid);
+        await waitFor('a client acquires the lock', takenWithinMs, resource.stopNextHolder());
+        await waitFor('another client acquires the lock', ttlMs + takenWithinMs, async () => resource.isStoppedOutbid);
         resource.stopped?.kill('SIGCONT');
         await waitFor('the former holder writes', takenWithinMs, async () => resource.stopped === undefined);
       }
@@ -43,29 +43,29 @@ export const lock: Campaign = {
     }
     const ended = processes.filter(({ exitCode }) => exitCode !== null).length;
     return [
-      shown('holders that were stopped', rounds),
-      shown('times that the lock was taken', resource.takings),
-      atLeast('late writes of stopped holders that were refused', resource.refused, 1, ''),
-      atMost('tokens that are not greater than that of an earlier holder', resource.smallerTokens, 0, '', 0),
-      atMost('holders at the same time, though neither lock had expired', resource.overlaps, 0, '', 0),
+      shown('holders paused', rounds),
+      shown('lock acquisitions', resource.takings),
+      atLeast('late writes from paused holders that were rejected', resource.refused, 1, ''),
+      atMost('tokens that did not increase', resource.smallerTokens, 0, '', 0),
+      atMost('concurrent holders of unexpired locks', resource.overlaps, 0, '', 0),
       atMost('clients that crashed', ended, 0, '', 0),
     ];
   },
 };
 
-/** When a client was told to try, and the greatest token until then. */
+/** The start time of an attempt, and the greatest token at that time. */
 interface Attempt {
   readonly atMs: number;
   readonly greatestToken: number;
 }
 
-/** What the lock protects. It refuses a token that is smaller than one it has seen. */
+/** The resource that the lock protects. It rejects any token that is smaller than one it has seen. */
 class FencedResource {
   takings = 0;
   refused = 0;
   smallerTokens = 0;
   overlaps = 0;
-  /** The holder that was stopped, until it writes. */
+  /** The paused holder, until it writes. */
   stopped: ChildProcess | undefined;
   readonly #ttlMs: number;
   readonly #say: (line: string) => void;
@@ -73,7 +73,7 @@ class FencedResource {
   #greatest = 0;
   #stoppedToken = 0;
   readonly #attempts = new Map<ChildProcess, Attempt>();
-  /** Clients that have taken the lock, and have not been told to release it. */
+  /** The clients that have acquired the lock and have not yet been asked to release it. */
   readonly #holders = new Map<ChildProcess, Attempt>();
   readonly #tokens = new Set<number>();
 
@@ -82,12 +82,12 @@ class FencedResource {
     this.#say = say;
   }
 
-  /** Whether another client has got a greater token than the one that was stopped last. */
+  /** True if another client has a greater token than the most recently paused holder. */
   get isStoppedOutbid(): boolean {
     return this.#greatest > this.#stoppedToken;
   }
 
-  /** Stops the next client that takes the lock. Returns a condition that says whether this has happened. */
+  /** Pauses the next client that acquires the lock. Returns a predicate that reports whether that has happened. */
   stopNextHolder(): () => Promise<boolean> {
     this.#isStopDue = true;
     return async () => !this.#isStopDue;
@@ -108,16 +108,16 @@ class FencedResource {
         if (message.token < this.#greatest) this.refused++;
         break;
       case 'failed':
-        this.#say(`a client tries again: ${message.why}`);
+        this.#say(`a client is retrying: ${message.why}`);
     }
-    // An answer to a client that has just been killed is lost, which does no harm.
+    // It is harmless to lose a message to a client that was just killed.
     child.send('go on', () => {});
   }
 
   #taken(child: ChildProcess, token: number): void {
     const attempt = this.#attempts.get(child) as Attempt;
     this.takings++;
-    // Messages of different processes may overtake each other, so only tokens from before this attempt count as earlier.
+    // Messages from different processes can be reordered, so only tokens from before this attempt count as earlier.
     if (token <= attempt.greatestToken || this.#tokens.has(token)) this.smallerTokens++;
     this.#tokens.add(token);
     this.#greatest = Math.max(this.#greatest, token);

@@ -1,6 +1,6 @@
 /**
- * `npm run survive -- NAME`: a cluster of real processes has to survive something, and what was promised is measured. Exit code
- * 0: every promise was kept; 1: one was broken, or a campaign failed; 2: the command line is wrong.
+ * `npm run survive -- NAME` puts a real cluster through a failure scenario and measures its guarantees. The exit code is 0 if they
+ * all held, 1 if one was violated or a campaign failed, and 2 for a usage error.
  */
 
 import { availableParallelism, loadavg } from 'node:os';
@@ -69,7 +69,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
 `;
 
 const code = await main();
-// Connections of gRPC to nodes that are gone may keep trying for a long time: it is over, whatever they think.
+// Exit explicitly, because gRPC connections to stopped nodes can keep retrying for a long time.
 process.stdout.write('', () => process.exit(code));
 
 async function main(): Promise<number> {
@@ -84,7 +84,7 @@ async function main(): Promise<number> {
     process.stdout.write(help);
     return 0;
   }
-  // Of campaigns that were killed.
+  // Clean up after campaigns that were killed.
   await removeDeadRuns();
   let broken = 0;
   for (const campaign of chosen.campaigns) {
@@ -115,7 +115,7 @@ async function main(): Promise<number> {
   return broken === 0 ? 0 : 1;
 }
 
-/** What the command line asks for; `undefined`: help. Throws when it makes no sense. */
+/** Parses the command line. Returns `undefined` for --help, and throws on a usage error. */
 function choose(args: readonly string[]) {
   const { values, positionals } = parseArgs({
     args: [...args],
@@ -137,16 +137,16 @@ function choose(args: readonly string[]) {
     },
   });
   if (values.help) return undefined;
-  if (values.engine !== 'lsm' && values.engine !== 'btree') throw new Error('--engine: lsm or btree');
-  if (values.resize && values.upgrade) throw new Error('--resize or --upgrade, not both');
+  if (values.engine !== 'lsm' && values.engine !== 'btree') throw new Error('--engine must be lsm or btree');
+  if (values.resize && values.upgrade) throw new Error('--resize and --upgrade cannot be combined');
   const from = releases.find((release) => release === values.from);
-  if (values.from !== from) throw new Error(`--from: ${releases.join(' or ')}`);
+  if (values.from !== from) throw new Error(`--from must be ${releases.join(' or ')}`);
   const variant = values.resize ? ' --resize' : values.upgrade ? ' --upgrade' : '';
   const named = positionals.map((positional) => {
     const name = `${positional}${variant}`;
     const campaign = campaigns.find((known) => known.name === name);
     if (campaign === undefined)
-      throw new Error(`${name}: there is ${campaigns.map((known) => known.name).join(', ')}`);
+      throw new Error(`unknown campaign ${name}; choose from ${campaigns.map((known) => known.name).join(', ')}`);
     return campaign;
   });
   const seconds =
@@ -180,6 +180,6 @@ function number(flag: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
   const value = Number(text);
   if (text.trim() === '' || !Number.isFinite(value) || value <= 0)
-    throw new Error(`--${flag} ${text}: a number above 0`);
+    throw new Error(`--${flag} ${text}: must be a positive number`);
   return value;
 }

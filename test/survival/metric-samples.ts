@@ -1,12 +1,10 @@
-/** What a node's /metrics says, as numbers. */
-
 interface Sample {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly value: number;
 }
 
-/** One scrape. */
+/** One scrape of a node's /metrics. */
 export class MetricSamples {
   readonly #samples: readonly Sample[];
 
@@ -14,7 +12,7 @@ export class MetricSamples {
     this.#samples = samples;
   }
 
-  /** Reads the text format of Prometheus. */
+  /** Parses the Prometheus text format. */
   static parse(text: string): MetricSamples {
     const samples: Sample[] = [];
     for (const line of text.split('\n')) {
@@ -30,7 +28,7 @@ export class MetricSamples {
     return new MetricSamples(samples);
   }
 
-  /** The sum over all series of the metric that have these labels; 0 without any. */
+  /** Sums all series of the metric that have these labels. Returns 0 if there are none. */
   sum(name: string, labels: Readonly<Record<string, string>> = {}): number {
     return this.#samples
       .filter((sample) => sample.name === name)

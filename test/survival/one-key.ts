@@ -1,4 +1,4 @@
-/** A million keys, and one that differs on one replica: it is found and repaired, and hardly anything is exchanged for that. */
+/** One of a million keys differs on one replica. Anti-entropy must find and repair it with very little traffic. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
@@ -13,7 +13,7 @@ const valueBytes = 20;
 
 export const oneKey: Campaign = {
   name: 'one-key',
-  describes: '1,000,000 keys of which one differs on one replica: found and repaired with less than 64 KiB',
+  describes: 'one of 1,000,000 keys differs on one replica; the repair must exchange less than 64 KiB',
   defaults: { seconds: 0, keys: 1_000_000, rounds: 1 },
   async run({ nodes, engine, keys: count, say }) {
     const settings = ['hints.bytes_max=0', 'reads.repair_chance=0', 'anti_entropy.interval_ms=5000'];
@@ -40,7 +40,7 @@ export const oneKey: Campaign = {
     const present = replicas
       .slice(0, 2)
       .map((id) => cluster.nodes.find((node) => node.id === id) as RealNode);
-    say(`${victim.id} misses a write of ${odd.toString('utf8')}, whose homes are ${replicas.join(', ')}`);
+    say(`${victim.id} misses a write of ${odd.toString('utf8')}, whose replicas are ${replicas.join(', ')}`);
     await victim.kill('SIGTERM');
     await bulkWrite({
       through: present,
@@ -48,7 +48,7 @@ export const oneKey: Campaign = {
       makeValue: () => Buffer.from('odd'),
       level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
     });
-    // Its own counts begin anew when it starts.
+    // The victim's own counters reset when it restarts.
     const before = await Promise.all(present.map((node) => exchangedBy(cluster, node, victim)));
     cluster.chaos.start(number);
     const backMs = performance.now();
@@ -56,9 +56,9 @@ export const oneKey: Campaign = {
     const differed = await differingKeys(cluster.nodes, [odd]);
     await untilLevel(cluster.nodes, [odd], awaitedMs);
     const levelMs = performance.now() - backMs;
-    // Bytes are counted when a comparison has ended.
+    // Bytes are counted when an exchange completes.
     await waitFor(
-      'the comparison that repaired it has ended',
+      'the exchange that repaired the key has completed',
       awaitedMs,
       async () => (await repairs(cluster)) > 0,
     );
@@ -73,13 +73,13 @@ export const oneKey: Campaign = {
     );
     return [
       shown('keys', count),
-      shown('loading them', loadSeconds, 's', 1),
+      shown('time to load the keys', loadSeconds, 's', 1),
       shown(
-        'the key differed when the node was back',
-        differed === 1 ? 'yes' : 'no, it had been repaired by then',
+        'the key differed after the restart',
+        differed === 1 ? 'yes' : 'no, already repaired',
       ),
-      shown('found and repaired, after the start of the node', levelMs / 1000, 's', 1),
-      shown('keys repaired by comparisons', await repairs(cluster)),
+      shown('time from restart until the repair', levelMs / 1000, 's', 1),
+      shown('keys repaired by anti-entropy', await repairs(cluster)),
       ...perPair.map((bytes, index) =>
         atMost(
           `exchanged between ${(present[index] as RealNode).id} and ${victim.id} until then`,
@@ -93,7 +93,7 @@ export const oneKey: Campaign = {
   },
 };
 
-/** Bytes of the comparisons with `peer` that `node` began, in both directions. */
+/** Returns the bytes sent in both directions by the anti-entropy exchanges that `node` started with `peer`. */
 async function exchangedBy(cluster: SurvivalCluster, node: RealNode, peer: RealNode): Promise<number> {
   return (await cluster.metricsOf(node)).sum('kindred_comparison_bytes_total', { peer: peer.id });
 }

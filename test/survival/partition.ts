@@ -1,6 +1,5 @@
 /**
- * Two halves that do not reach each other both take writes of the same keys; after the partition all replicas become equal, and
- * then there is nothing left to repair.
+ * Both sides of a network partition write the same keys. After it heals, the replicas must converge, and repairs must then stop.
  */
 
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
@@ -19,16 +18,16 @@ const exchangeIntervalMs = 5_000;
 const quietRounds = 5;
 const locateAtOnce = 32;
 /**
- * What is written is sent to the other side too while a connection from before the cut stands, and it arrives if the partition
- * ends before the receiver has closed its end: ten seconds to its next ping, five for the answer (`src/peer-link/grpc-network.ts`), and
- * some for a machine with other work. A shorter partition would show what TCP repairs, and not what comparisons do.
+ * Writes sent on a connection that predates the cut still arrive if the partition heals before the receiver closes that connection.
+ * Closing takes up to ten seconds for the next ping and five for its timeout (`src/peer-link/grpc-network.ts`), plus slack for a
+ * busy machine. A shorter partition would test TCP retransmission instead of anti-entropy.
  */
 const partitionMsMin = 20_000;
 
 export const partition: Campaign = {
   name: 'partition',
   describes:
-    '60 s of partition, 10,000 keys written on both sides, hints switched off: equal within 60 s, and then at rest',
+    'both sides of a 60 s partition write 10,000 keys with hints disabled; replicas must converge within 60 s and then stay idle',
   defaults: { seconds: 60, keys: 10_000, rounds: 1 },
   async run({ nodes, engine, seconds, keys: count, say }) {
     const settings = [
@@ -64,29 +63,29 @@ export const partition: Campaign = {
     clock.start();
     await cluster.chaos.network.heal();
     await allCompared(cluster);
-    say('healed, and every pair has been found or made equal; now every key is looked at');
+    say('the partition has healed and every pair has synced; checking every key');
     await untilLevel(cluster.nodes, keys, awaitedMs);
     const levelMs = await clock.stop();
     const repaired = (await cluster.sum('kindred_comparison_repaired_keys_total')) - repairedBefore;
-    say(`all replicas were equal after ${(levelMs / 1000).toFixed(1)} s; now five rounds of comparisons`);
+    say(`all replicas were in sync after ${(levelMs / 1000).toFixed(1)} s; waiting for five more rounds of anti-entropy`);
     const quiet = await roundsOfExchanges(cluster);
     return [
       shown('partition', partitionMs / 1000, 's', 1),
       shown('keys written on both sides', count),
-      atLeast('keys repaired by comparisons', repaired, count, ''),
+      atLeast('keys repaired by anti-entropy', repaired, count, ''),
       atMost(
-        'all replicas of all keys equal: last repair, after the heal',
+        'time from healing until all replicas were in sync',
         levelMs / 1000,
         levelWithinMs / 1000,
         's',
       ),
-      shown('comparisons in the five rounds after', quiet.comparisons),
-      atMost('keys repaired in the five rounds after', quiet.repaired, 0, '', 0),
+      shown('exchanges in the next five rounds', quiet.comparisons),
+      atMost('keys repaired in the next five rounds', quiet.repaired, 0, '', 0),
     ];
   },
 };
 
-/** Keys with homes on both sides. */
+/** Returns keys that have replicas on both sides. */
 async function splitKeys(
   cluster: SurvivalCluster,
   few: readonly number[],
@@ -105,7 +104,7 @@ async function splitKeys(
   return keys.slice(0, count);
 }
 
-/** Waits until each side knows that the other is not there: before, writes wait for answers that do not come. */
+/** Waits until each side has detected the partition. Until then, writes would block on unreachable nodes. */
 async function sidesKnow(
   cluster: SurvivalCluster,
   few: readonly number[],
@@ -117,7 +116,7 @@ async function sidesKnow(
         const observer = cluster.node(number);
         return waitFor(`${observer.id} has noticed the partition`, awaitedMs, async () => {
           const states = await cluster.statesSeenBy(observer);
-          // Not merely suspect: writes would be passed on to such a node, and wait for it.
+          // SUSPECT is not enough, because writes are still forwarded to a suspected node.
           return lost.every((other) => states.get(cluster.node(other).id) === NodeState.NODE_STATE_FAILED);
         });
       }),
@@ -125,16 +124,16 @@ async function sidesKnow(
   await Promise.all([expect(few, many), expect(many, few)]);
 }
 
-/** Waits until each node has ended one more comparison with each of the others after which both were equal. */
+/** Waits until every node has completed another successful exchange with each peer. */
 async function allCompared(cluster: SurvivalCluster): Promise<void> {
   const before = await equalExchanges(cluster);
-  await waitFor('a comparison of every pair', awaitedMs, async () => {
+  await waitFor('every pair completes an exchange', awaitedMs, async () => {
     await pause(250);
     return (await equalExchanges(cluster)).every((ended, index) => ended > (before[index] as number));
   });
 }
 
-/** How many comparisons of each node with each of the others ended with both equal. */
+/** Returns the number of exchanges that ended in sync, for each pair of nodes. */
 async function equalExchanges(cluster: SurvivalCluster): Promise<readonly number[]> {
   const counts = await Promise.all(
     cluster.nodes.map(async (node) => {
@@ -147,7 +146,7 @@ async function equalExchanges(cluster: SurvivalCluster): Promise<readonly number
   return counts.flat();
 }
 
-/** Waits until every node has ended five comparisons with each of the others, and tells what they found. */
+/** Waits until every node has completed five exchanges with each peer, and returns their results. */
 async function roundsOfExchanges(
   cluster: SurvivalCluster,
 ): Promise<{ readonly comparisons: number; readonly repaired: number }> {
@@ -155,7 +154,7 @@ async function roundsOfExchanges(
   const before = await equalExchanges(cluster);
   const repairsBefore = await repairs();
   let now = before;
-  await waitFor('five more comparisons of every pair', awaitedMs, async () => {
+  await waitFor('every pair completes five more exchanges', awaitedMs, async () => {
     now = await equalExchanges(cluster);
     await pause(500);
     return now.every((ended, index) => ended - (before[index] as number) >= quietRounds);

@@ -1,6 +1,6 @@
 /**
- * When the last key was repaired: by a hint that was confirmed, or by a comparison. Looking at every key takes longer than
- * repairing them, so it says how soon the replicas were equal, and a look at every key afterwards that they were.
+ * Tracks the time of the last repair by a hint or by anti-entropy. Inspecting every key takes longer than repairing them, so this
+ * clock measures when the replicas converged, and a later inspection confirms that they did.
  */
 
 import { pause } from '../chaos/program.ts';
@@ -16,7 +16,7 @@ export class RepairClock {
   #stopped = false;
   #running: Promise<void> = Promise.resolve();
 
-  /** Counts from `fromMs` (`performance.now()`), and looks from now on. */
+  /** Starts polling, and measures from `fromMs` (a `performance.now()` time). */
   constructor(cluster: SurvivalCluster, fromMs: number) {
     this.#cluster = cluster;
     this.#fromMs = fromMs;
@@ -26,7 +26,7 @@ export class RepairClock {
     this.#running = this.#watch();
   }
 
-  /** How long after the beginning the last repair was seen; 0: none was. */
+  /** Returns the time from the start until the last observed repair, or 0 if there was none. */
   async stop(): Promise<number> {
     this.#stopped = true;
     await this.#running;
@@ -38,14 +38,14 @@ export class RepairClock {
     while (!this.#stopped) {
       await pause(everyMs);
       for (const [node, count] of await this.#counts()) {
-        // Less: it started anew.
+        // A lower count means that the node restarted.
         if (count !== (before.get(node) ?? 0)) this.#lastMs = performance.now();
         before.set(node, count);
       }
     }
   }
 
-  /** Of the nodes that answer: one that is too busy to has not repaired anything by that, nor when it answers again. */
+  /** Skips nodes that don't respond, so that a missed poll is not mistaken for a repair. */
   async #counts(): Promise<Map<string, number>> {
     const counts = new Map<string, number>();
     await Promise.all(

@@ -1,4 +1,4 @@
-/** Whether all replicas of many keys hold the same, as `kindred inspect` shows it. Looking repairs nothing. */
+/** Compares the replicas of many keys through the API behind `kindred inspect`, which doesn't trigger repairs. */
 
 import { pause } from '../chaos/program.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
@@ -7,7 +7,7 @@ import type { RealNode } from '../support/clusters/real-cluster.ts';
 const atOnce = 16;
 const againMs = 50;
 
-/** How many of the keys the replicas differ on now. A key that cannot be inspected counts as different. */
+/** Counts the keys whose replicas differ. A key that can't be inspected counts as different. */
 export async function differingKeys(nodes: readonly RealNode[], keys: readonly Buffer[]): Promise<number> {
   let differing = 0;
   await each(keys, async (key, index) => {
@@ -17,8 +17,8 @@ export async function differingKeys(nodes: readonly RealNode[], keys: readonly B
 }
 
 /**
- * Waits until every key is the same on all its replicas, and returns how long that took. A key that was once seen so is not
- * looked at again: nobody may be writing. Throws after `withinMs`.
+ * Waits until every key is in sync, and returns how long that took. Keys that were in sync once are not checked again, so there
+ * must be no concurrent writes. Throws after `withinMs`.
  */
 export async function untilLevel(
   nodes: readonly RealNode[],

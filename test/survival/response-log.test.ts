@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { noticedIn, type ResponseLog } from './response-log.ts';
 
-/** Answers as [when, after how long, is it a write]. */
+/** Builds a log from [end time, latency, is write] tuples. */
 function log(
   responses: readonly (readonly [endedMs: number, tookMs: number, isWrite: 0 | 1])[],
   failures: ResponseLog['failures'] = [],
@@ -14,13 +14,13 @@ function log(
   };
 }
 
-test('reads and writes have latencies of their own, and the slowest of a hundred is not in the 99th percentile', () => {
+test('tracks read and write latencies separately, and p99 excludes the slowest of 100', () => {
   const reads = Array.from({ length: 200 }, (_, index) => [index, index === 150 ? 90 : 1, 0] as const);
   const noticed = noticedIn(log([...reads, [200, 7, 1]]), { fromMs: 0, untilMs: 201 });
   expect(noticed).toMatchObject({ operations: 200, readP99Ms: 1, writeP99Ms: 7 });
 });
 
-test('an operation that a stall held up until after the span counts in the span in which it was due', () => {
+test('counts a delayed operation in the span in which it was scheduled', () => {
   const stalled = log([
     [10, 1, 0],
     [500, 480, 0],
@@ -30,7 +30,7 @@ test('an operation that a stall held up until after the span counts in the span 
   expect(noticedIn(stalled, { fromMs: 100, untilMs: 600 })).toMatchObject({ operations: 1, readP99Ms: 1 });
 });
 
-test('the longest time without any answer, of whatever kind, up to the ends of the span', () => {
+test('measures the longest gap between responses, including at the ends of the span', () => {
   const responses = log([
     [110, 1, 0],
     [150, 1, 1],
@@ -40,7 +40,7 @@ test('the longest time without any answer, of whatever kind, up to the ends of t
   expect(noticedIn(responses, { fromMs: 100, untilMs: 300 }).longestGapMs).toBe(130);
 });
 
-test('failures count when they happened, and have no latency', () => {
+test('counts failures at the time they happened, and excludes them from latencies', () => {
   const failed = log(
     [[50, 1, 0]],
     [

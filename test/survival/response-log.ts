@@ -1,20 +1,20 @@
-/** What clients of a steady load heard and when, and what it says about any time of the run. */
+/** Records the responses to a steady load, and summarizes any period of the run. */
 
 import { longestGapMs } from '../support/clusters/availability-probe.ts';
 
-/** Crosses a process boundary, so it is plain data. Times are milliseconds since 1970, in the order of the answers. */
+/** Plain data, because it is sent between processes. Times are Unix milliseconds, in response order. */
 export interface ResponseLog {
   readonly endedMs: Float64Array;
-  /** From when an operation was due to its answer: what held it up is in it, wherever that was. */
+  /** Latencies from each operation's scheduled start, so they include delays in the client. */
   readonly tookMs: Float32Array;
-  /** 1: a write. 0: a read. */
+  /** 1 for a write, or 0 for a read. */
   readonly isWrite: Uint8Array;
   readonly failures: readonly FailedCall[];
 }
 
 export interface FailedCall {
   readonly atMs: number;
-  /** A gRPC status code, or what happened to the connection. */
+  /** A gRPC status code or a connection error. */
   readonly why: string;
 }
 
@@ -23,17 +23,17 @@ export interface Span {
   readonly untilMs: number;
 }
 
-/** What clients noticed in one span of time. */
+/** The clients' view of one period. */
 export interface Noticed {
   readonly operations: number;
   readonly readP99Ms: number;
   readonly writeP99Ms: number;
-  /** The longest time in which no operation at all was answered. */
+  /** The longest time without any response. */
   readonly longestGapMs: number;
   readonly failed: number;
 }
 
-/** Operations count by when they were due: those that a stall held up until after the span belong to it. */
+/** Assigns operations to the span by scheduled start, which includes those that a stall delayed past its end. */
 export function noticedIn({ endedMs, tookMs, isWrite, failures }: ResponseLog, span: Span): Noticed {
   const { fromMs, untilMs } = span;
   const latencies: readonly [reads: number[], writes: number[]] = [[], []];
@@ -53,7 +53,7 @@ export function noticedIn({ endedMs, tookMs, isWrite, failures }: ResponseLog, s
   };
 }
 
-/** What `part` of the values do not exceed. Not a number without any. */
+/** Returns NaN if there are no values. */
 function quantile(values: number[], part: number): number {
   values.sort((a, b) => a - b);
   return values[Math.min(values.length - 1, Math.floor(part * values.length))] ?? Number.NaN;

@@ -1,6 +1,6 @@
 /**
- * A million keys are scanned again and again while a node is lost for good, another one takes its place, and clients write and delete other keys:
- * each key has to be a row of each scan, once.
+ * Repeatedly scans a million keys while a node is lost and replaced, and while clients write and delete other keys. Every scan must
+ * return each key exactly once.
  */
 
 import { ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
@@ -13,15 +13,15 @@ import { type EndedScan, scanBucket } from './scanned-bucket.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
 const valueBytes = 100;
-/** Others write and delete so many keys a second, each. */
+/** The rate of concurrent writes, and also of concurrent deletes. */
 const perSecond = 500;
-/** They are there before, and are deleted meanwhile. */
+/** The limit on preloaded keys that are deleted during the scans. */
 const doomedMax = 20_000;
 
 export const scan: Campaign = {
   name: 'scan',
   describes:
-    'a node is killed for good and replaced while clients write and delete: each scan at QUORUM has every other key once',
+    'a node is lost and replaced during writes and deletes; each QUORUM scan must return every untouched key once',
   defaults: { seconds: 0, keys: 1_000_000, rounds: 1, nodes: 5 },
   async run({ nodes, engine, keys, say }) {
     await using cluster = await SurvivalCluster.start({ nodes, engine });
@@ -52,7 +52,7 @@ export const scan: Campaign = {
       }
     };
     const scanMeanwhile = async (): Promise<readonly FinishedScan[]> => {
-      // The first one goes through the node that is lost as soon as it has answered something.
+      // The first scan goes through the victim, which is killed after its first response.
       const scans = [await scanAll([lost, ...members], responded.resolve)];
       while (!isChanged) scans.push(await scanAll(members));
       isOver = true;
@@ -74,7 +74,7 @@ export const scan: Campaign = {
         keys: namesOf('doomed', doomed, () => isOver),
       }),
     ]);
-    say('the members have changed, and nobody writes any more');
+    say('the membership change is complete, and writes have stopped');
     const last = await scanAll(members);
 
     const missing = [...scans, last].reduce((sum, { rows }) => sum + countMissing(rows, 'kept', 0, keys), 0);
@@ -84,28 +84,28 @@ export const scan: Campaign = {
     const sum = (of: (scan: FinishedScan) => number): number =>
       [...scans, last].reduce((total, each) => total + of(each), 0);
     return [
-      shown('the change of members', (seen.endedMs - seen.touchedMs) / 1000, 's', 1),
-      atLeast('scans that ended meanwhile', scans.length, 1, ''),
+      shown('duration of the membership change', (seen.endedMs - seen.touchedMs) / 1000, 's', 1),
+      atLeast('scans completed during the change', scans.length, 1, ''),
       atLeast(
-        'scans that were broken off, and went on elsewhere',
+        'scans interrupted and resumed on another node',
         sum(({ brokenOff }) => brokenOff),
         1,
         '',
       ),
-      shown('rows a second meanwhile', rate(scans)),
-      shown('rows a second afterwards', rate([last])),
-      shown('keys that others wrote meanwhile', written),
-      shown('keys that others deleted meanwhile', deleted),
-      atMost('keys that a scan lacked', missing, 0, '', 0),
+      shown('rows per second during the change', rate(scans)),
+      shown('rows per second after the change', rate([last])),
+      shown('keys written concurrently', written),
+      shown('keys deleted concurrently', deleted),
+      atMost('keys missing from a scan', missing, 0, '', 0),
       atMost(
-        'keys that a scan had twice',
+        'keys returned twice by a scan',
         sum(({ twice }) => twice),
         0,
         '',
         0,
       ),
-      atMost('keys of others that the last scan lacked', atRest, 0, '', 0),
-      atMost('deleted keys that the last scan had', back, 0, '', 0),
+      atMost('concurrently written keys missing from the last scan', atRest, 0, '', 0),
+      atMost('deleted keys returned by the last scan', back, 0, '', 0),
     ];
   },
 };

@@ -1,4 +1,4 @@
-/** One scan of all keys of the default bucket at QUORUM. When a node breaks it off, it goes on through the next one. */
+/** Scans the whole default bucket at QUORUM. If the scan is interrupted, it resumes through the next node. */
 
 import type { GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -6,7 +6,7 @@ import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface EndedScan {
-  /** How often it was broken off. */
+  /** The number of interruptions. */
   readonly brokenOff: number;
   readonly seconds: number;
 }
@@ -45,5 +45,5 @@ export async function scanBucket(
     }
     await pause(retryMs);
   }
-  throw new Error(`a scan was broken off ${attemptsMax} times`, { cause: why });
+  throw new Error(`a scan was interrupted ${attemptsMax} times`, { cause: why });
 }

@@ -1,16 +1,16 @@
-/** Which states the nodes of a cluster see in each other over time, asked again and again. */
+/** Polls each node's view of its peers and records the changes. */
 
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import type { SurvivalCluster } from './survival-cluster.ts';
 
-/** One node sees another in a state that it did not see before. */
+/** A change in one node's view of another. */
 export interface StateSeen {
   readonly observer: string;
   readonly of: string;
   readonly state: 'up' | 'suspect' | 'failed';
-  /** `performance.now()`. */
+  /** A `performance.now()` time. */
   readonly atMs: number;
 }
 
@@ -38,7 +38,7 @@ export class StateWatch {
     await this.#running;
   }
 
-  /** How long after `fromMs` each of the observers saw the node in this state for the first time; `undefined`: not yet. */
+  /** Returns how long after `fromMs` each observer first saw the node in this state, or `undefined` if it has not yet. */
   firstSeenMs(
     of: RealNode,
     state: StateSeen['state'],

@@ -1,6 +1,6 @@
 /**
- * Entry of the process that sends a steady load: reads and writes are due at random times at a fixed rate, whatever the cluster does.
- * Its parent says who the nodes are, also while it runs.
+ * The entry point of the steady-load process, which sends open-loop reads and writes at a fixed rate. The parent can update the
+ * list of nodes at any time.
  */
 
 import { plainLoad } from '../../bench/commands/load.ts';
@@ -22,9 +22,9 @@ export interface SteadyJob {
 export type SteadyOrder =
   | { readonly kind: 'begin'; readonly job: SteadyJob; readonly perSecond: number }
   | { readonly kind: 'endpoints'; readonly endpoints: readonly string[] }
-  /** Answered with an ResponseLog. */
+  /** The response is a ResponseLog. */
   | { readonly kind: 'end' }
-  /** Answered with the number of keys that are gone. */
+  /** The response is the number of missing keys. */
   | { readonly kind: 'read-all'; readonly job: SteadyJob };
 
 const connectionsEach = 2;
@@ -102,9 +102,9 @@ class SteadyLoad {
     };
   }
 
-  /** Dials nodes that are missing, and leaves those that are no members any more. */
+  /** Connects to new members and drops former ones. */
   async #connect(): Promise<void> {
-    // Closed by the other side: it takes nothing, and nothing is under way.
+    // A connection that the server has closed has no capacity and nothing in flight.
     const isOpen = ({ worker, inFlight }: Connection): boolean => worker.free > 0 || inFlight > 0;
     this.#connections = this.#connections.filter((connection) => {
       if (isOpen(connection) && this.#endpoints.includes(connection.endpoint)) return true;
@@ -162,7 +162,7 @@ class SteadyLoad {
   }
 }
 
-/** Reads every key once at QUORUM, and resolves to how many could not be read. */
+/** Reads every key once at QUORUM, and returns the number of keys that could not be read. */
 async function readAll(job: SteadyJob): Promise<number> {
   const workers = await Promise.all(
     job.endpoints.map((endpoint) => openPipelineWorker(endpoint, jobOf(job, 'kindred-pipeline'))),

@@ -1,4 +1,4 @@
-/** Fills a cluster, finds out what it can do, and loads it steadily from a process of its own, so that no other work is in the latencies. */
+/** Preloads a cluster, measures its peak throughput and applies a steady load. A separate process keeps the latencies accurate. */
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,7 +16,7 @@ import type { SteadyJob, SteadyOrder } from './steady-load-process.ts';
 const program = fileURLToPath(new URL('steady-load-process.ts', import.meta.url));
 const connections = 12;
 const inFlight = 16;
-/** Nodes that have just started compile what is hot. */
+/** Newly started nodes need a JIT warm-up. */
 const warmUpMs = 3_000;
 const sampledKeys = 2_000;
 const levelWithinMs = 900_000;
@@ -40,8 +40,8 @@ export class SteadyLoad {
   }
 
   /**
-   * Writes every key once, with many in flight, and waits until the replicas are equal: a busy node may have missed some, and nobody could
-   * tell the repairs from what is measured afterwards.
+   * Writes every key once and waits until the replicas are in sync. A busy node may miss some writes, and their repair would
+   * distort later measurements.
    */
   async fill(nodes: readonly RealNode[]): Promise<void> {
     const { keys, valueBytes } = this.#options;
@@ -53,7 +53,7 @@ export class SteadyLoad {
     await untilLevel(nodes, sample, levelWithinMs);
   }
 
-  /** Operations a second that the nodes can do, reads and writes in equal parts. */
+  /** Returns the peak operations per second, with equal numbers of reads and writes. */
   async peak(nodes: readonly RealNode[], windowMs: number): Promise<number> {
     const driver = await startDriver({
       ...plainLoad,
@@ -74,7 +74,7 @@ export class SteadyLoad {
     await this.#ask({ kind: 'begin', job: this.#jobFor(nodes), perSecond });
   }
 
-  /** The clients know these nodes from now on. */
+  /** Updates the clients' list of nodes. */
   follow(nodes: readonly RealNode[]): void {
     this.#process.send({ kind: 'endpoints', endpoints: endpointsOf(nodes) } satisfies SteadyOrder);
   }
@@ -83,7 +83,7 @@ export class SteadyLoad {
     return (await this.#ask({ kind: 'end' })) as ResponseLog;
   }
 
-  /** Reads every key that `fill` has written, at QUORUM. Returns how many are gone. */
+  /** Reads every preloaded key at QUORUM, and returns the number of missing keys. */
   async countGone(nodes: readonly RealNode[]): Promise<number> {
     return (await this.#ask({ kind: 'read-all', job: this.#jobFor(nodes) })) as number;
   }
@@ -99,7 +99,7 @@ export class SteadyLoad {
   async #ask(order: SteadyOrder): Promise<unknown> {
     const ended = new AbortController();
     const gone = once(this.#process, 'exit', { signal: ended.signal }).then(() => {
-      throw new Error('the process that sends the load has ended');
+      throw new Error('the load process has exited');
     });
     this.#process.send(order);
     try {

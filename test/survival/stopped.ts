@@ -1,4 +1,4 @@
-/** Nodes stand still for some seconds and go on as if nothing had been: nothing that was acknowledged may be lost. */
+/** Pauses and resumes nodes under load. No acknowledged write may be lost. */
 
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad } from '../chaos/chaos-load.ts';
@@ -12,7 +12,7 @@ const sentencesMax = 10;
 
 export const stopped: Campaign = {
   name: 'stopped',
-  describes: 'SIGSTOP of 5 s of one node after the other under load; then every history is judged',
+  describes: 'pauses each node in turn for 5 s with SIGSTOP under load, then checks every history',
   defaults: { seconds: 5, keys: 0, rounds: 5 },
   async run({ nodes, engine, seconds, rounds, seed, say }) {
     await using cluster = await SurvivalCluster.start({ nodes, engine });
@@ -38,16 +38,16 @@ export const stopped: Campaign = {
     await cluster.allUp(60_000);
     say('final reads at ALL through every node');
     const { lost, untrue, other } = await load.check();
-    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`WRONG: ${sentence}`);
+    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`VIOLATION: ${sentence}`);
     const { acknowledged, unknown, notApplied, readsDone } = load.counts;
     return [
       shown('pauses', rounds),
       atLeast('writes acknowledged', acknowledged, 100, ''),
       shown('writes with unknown outcome', unknown),
-      shown('writes refused', notApplied),
+      shown('writes rejected', notApplied),
       shown('reads', readsDone),
       atMost('acknowledged writes lost', lost.length, 0, '', 0),
-      atMost('untrue answers', untrue.length, 0, '', 0),
+      atMost('incorrect responses', untrue.length, 0, '', 0),
       atMost('other violations', other.length, 0, '', 0),
     ];
   },

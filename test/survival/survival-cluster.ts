@@ -1,4 +1,4 @@
-/** Five real nodes for a survival campaign, and what is to be seen of them from outside. */
+/** A cluster of five real nodes for survival campaigns, with helpers to observe it. */
 
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { CHAOS_PORTS, ChaosCluster } from '../chaos/chaos-cluster.ts';
@@ -15,22 +15,22 @@ import { MetricSamples } from './metric-samples.ts';
 export interface SurvivalClusterOptions {
   readonly nodes: number;
   readonly engine: 'lsm' | 'btree';
-  /** Whether links between nodes are to be cut. It takes a namespace for each node, or a proxy before every peer port. */
+  /** Allows links to be cut, which requires a namespace for each node or a proxy in front of each peer port. */
   readonly cuttable?: boolean;
-  /** Knobs: `hints.bytes_max=0`. */
+  /** Additional settings, such as `hints.bytes_max=0`. */
   readonly settings?: readonly string[];
-  /** Whose program the nodes run first. Default: this checkout's. */
+  /** The checkout that the nodes run initially. Defaults to this one. */
   readonly checkout?: string;
-  /** Members and buckets are in a configuration file. */
+  /** Configures members and buckets with a file. */
   readonly withFile?: boolean;
-  /** Further buckets, beside those that every cluster has. */
+  /** Buckets to create in addition to the standard ones. */
   readonly buckets?: readonly object[];
 }
 
 const askMs = 2_000;
 const askAgainMs = 20;
 
-/** Nodes on plain disks, at addresses of their own. All of it goes away with the object. */
+/** Nodes with plain disks and separate addresses. Disposing the cluster removes all of its resources. */
 export class SurvivalCluster {
   readonly chaos: ChaosCluster;
   readonly #stack: AsyncDisposableStack;
@@ -73,7 +73,7 @@ export class SurvivalCluster {
     return this.nodes.filter((node) => node !== than);
   }
 
-  /** How the node sees the others: their states by id. */
+  /** Returns the node's view of its peers' states, by ID. */
   async statesSeenBy(node: RealNode): Promise<ReadonlyMap<string, NodeState>> {
     const response = await node.topology.getTopology({}, { signal: AbortSignal.timeout(askMs) });
     return new Map(
@@ -81,13 +81,13 @@ export class SurvivalCluster {
     );
   }
 
-  /** The nodes where a key lives, its first home first. */
+  /** Returns a key's replicas in preference order. */
   async replicasOf(key: Buffer): Promise<readonly string[]> {
     const { replicas } = await this.node(0).topology.locate({ key: { bucket: '', key } });
     return replicas.filter(({ home: replica }) => replica).map(({ nodeId }) => nodeId);
   }
 
-  /** Waits until every node sees every other up. */
+  /** Waits until every node sees all others as up. */
   async allUp(withinMs: number): Promise<void> {
     await Promise.all(
       this.nodes.map((node) =>
@@ -105,7 +105,7 @@ export class SurvivalCluster {
     return MetricSamples.parse(await response.text());
   }
 
-  /** The metric, summed over all nodes that answer and over all labels that are not named. */
+  /** Sums the metric over all responding nodes and all unspecified labels. */
   async sum(name: string, labels: Readonly<Record<string, string>> = {}): Promise<number> {
     const all = await Promise.all(this.nodes.map((node) => this.metricsOf(node).catch(() => undefined)));
     return all.reduce((sum, samples) => sum + (samples?.sum(name, labels) ?? 0), 0);
@@ -116,7 +116,7 @@ export class SurvivalCluster {
   }
 }
 
-/** Waits for a condition, and tells how long that took. Throws when it does not come true in time. An error is a no. */
+/** Waits for a condition and returns how long that took. An error counts as false. Throws on timeout. */
 export async function waitFor(
   what: string,
   withinMs: number,
@@ -131,13 +131,13 @@ export async function waitFor(
       last = error;
     }
     if (performance.now() - fromMs > withinMs) {
-      throw new Error(`not within ${Math.round(withinMs / 1000)} s: ${what}`, { cause: last });
+      throw new Error(`timed out after ${Math.round(withinMs / 1000)} s waiting until ${what}`, { cause: last });
     }
     await pause(askAgainMs);
   }
 }
 
-/** Namespaces where this machine allows them: packets that are dropped are gone, as in a real network. */
+/** Prefers namespaces, because they really drop packets, as a failed network does. */
 async function cuttableNetwork(
   directory: RunDirectory,
   nodes: number,
@@ -149,7 +149,7 @@ async function cuttableNetwork(
   return stack.use(await LinkProxyNetwork.make(directory, nodes, options));
 }
 
-/** Nodes dial each other without anything between them. */
+/** Returns a network in which nodes connect directly. */
 function plainNetwork(directory: RunDirectory): ChaosNetwork {
   const host = (node: number): string => `127.${directory.subnet.join('.')}.${11 + node}`;
   const never = (): Promise<void> => Promise.reject(new Error('assertion failed: these links cannot be cut'));

@@ -1,6 +1,6 @@
 /**
- * Hints are handed over while clients ask for all that the nodes can do: once as it should be, once with background work that
- * does not yield. What clients notice, and that the hints arrive in either case.
+ * Replays hints while clients saturate the cluster, first normally and then with background work that doesn't yield. Measures the
+ * effect on clients, and checks that the hints are delivered in both cases.
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
@@ -17,22 +17,22 @@ const aloneMs = 5_000;
 
 export const underLoad: Campaign = {
   name: 'under-load',
-  describes: 'hints are handed over while clients write as fast as they can; then the same without yielding',
+  describes: 'replays hints while clients write at full speed, with and without background work yielding',
   defaults: { seconds: 15, keys: 20_000, rounds: 1 },
   async run(options) {
     const yielding = await handOver(options, 0.05);
     const unyielding = await handOver(options, 1);
-    return [...figuresOf('background work yields', yielding), ...figuresOf('it does not yield', unyielding)];
+    return [...figuresOf('background work yields', yielding), ...figuresOf('background work does not yield', unyielding)];
   },
 };
 
 interface Seen {
-  /** Before there were hints to hand over. */
+  /** The load before hint replay started. */
   readonly alone: LoadSeen;
   readonly beside: LoadSeen;
   readonly hints: number;
   readonly handedOverMs: number;
-  /** What the coordinators gave to hints of their full rate, on average. */
+  /** The average fraction of the full replay rate that the coordinators allowed. */
   readonly meanShare: number;
 }
 
@@ -46,7 +46,7 @@ async function handOver(
   { nodes, engine, seconds, keys: count, say }: CampaignOptions,
   shareMin: number,
 ): Promise<Seen> {
-  // A full rate that this machine can reach, so that its share is felt.
+  // Use a full rate that this machine can reach, so that throttling has a visible effect.
   const settings = [
     'anti_entropy.enabled=false',
     `background.share_min=${shareMin}`,
@@ -76,8 +76,8 @@ async function handOver(
     await victim.ready();
     load.lookAndForget();
     const fromMs = performance.now();
-    // Clients add hints for as long as the node is not seen up by all: what was there before has to go.
-    const handedOverMs = await waitFor('the hints have been handed over', handedOverWithinMs, async () => {
+    // Clients keep adding hints until all nodes see the victim as up, so wait only for the earlier hints.
+    const handedOverMs = await waitFor('the hints have been replayed', handedOverWithinMs, async () => {
       await pause(250);
       for (const node of others) {
         const samples = await cluster.metricsOf(node);
@@ -88,8 +88,8 @@ async function handOver(
     await pause(Math.max(0, Math.min(seconds * 1000, aloneMs) - (performance.now() - fromMs)));
     const beside = load.lookAndForget();
     say(
-      `share_min ${shareMin}: ${hints} hints handed over in ${(handedOverMs / 1000).toFixed(1)} s, ` +
-        `${Math.round(beside.putsPerSecond)} puts/s meanwhile`,
+      `share_min ${shareMin}: ${hints} hints replayed in ${(handedOverMs / 1000).toFixed(1)} s, ` +
+        `${Math.round(beside.putsPerSecond)} puts/s during replay`,
     );
     const meanShare = shares.reduce((sum, share) => sum + share, 0) / shares.length;
     return { alone, beside, hints, handedOverMs, meanShare };
@@ -101,12 +101,12 @@ async function handOver(
 function figuresOf(what: string, { alone, beside, hints, handedOverMs, meanShare }: Seen): readonly Figure[] {
   return [
     shown(`${what}: puts with a node down`, alone.putsPerSecond, '/s'),
-    shown(`${what}: their latency, median and 99th percentile`, latencyText(alone)),
-    shown(`${what}: hints handed over`, hints),
-    atMost(`${what}: until they were`, handedOverMs / 1000, handedOverWithinMs / 1000, 's'),
-    shown(`${what}: share of their full rate that hints were given`, 100 * meanShare, '%'),
-    shown(`${what}: puts meanwhile`, beside.putsPerSecond, '/s'),
-    shown(`${what}: their latency, median and 99th percentile`, latencyText(beside)),
+    shown(`${what}: p50 and p99 with a node down`, latencyText(alone)),
+    shown(`${what}: hints replayed`, hints),
+    atMost(`${what}: replay time`, handedOverMs / 1000, handedOverWithinMs / 1000, 's'),
+    shown(`${what}: share of the full replay rate`, 100 * meanShare, '%'),
+    shown(`${what}: puts during replay`, beside.putsPerSecond, '/s'),
+    shown(`${what}: p50 and p99 during replay`, latencyText(beside)),
   ];
 }
 
@@ -114,7 +114,7 @@ function latencyText({ p50Ms, p99Ms }: LoadSeen): string {
   return `${p50Ms.toFixed(1)} ms, ${p99Ms.toFixed(1)} ms`;
 }
 
-/** Clients that put at QUORUM, each the next when the last is answered. */
+/** Closed-loop clients that put at QUORUM. */
 class PutLoad {
   readonly #nodes: readonly RealNode[];
   #latenciesMs: number[] = [];
@@ -135,7 +135,7 @@ class PutLoad {
     await this.#running;
   }
 
-  /** What was answered since the last look. */
+  /** Returns the results since the previous call. */
   lookAndForget(): LoadSeen {
     const latencies = this.#latenciesMs.sort((a, b) => a - b);
     const seconds = (performance.now() - this.#sinceMs) / 1000;
@@ -159,7 +159,7 @@ class PutLoad {
         );
         this.#latenciesMs.push(performance.now() - fromMs);
       } catch {
-        // Refused or late under load: it is not counted, and asked again.
+        // The put was rejected or timed out under load. Retry without counting it.
         await pause(10);
       }
     }

@@ -1,6 +1,6 @@
 /**
- * A cluster of an earlier release is upgraded node by node while clients read and write, is rolled back, and is upgraded again. The
- * checkers of the simulator judge what the clients saw.
+ * Upgrades an earlier release node by node under load, rolls it back and upgrades it again. The simulator's checkers verify the
+ * clients' history.
  */
 
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,7 @@ import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, show
 import { changeWeight, startLinearizable } from './linearizable-cluster.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
-/** The folder of this checkout. */
+/** The root of this checkout. */
 export const present: string = fileURLToPath(new URL('../..', import.meta.url));
 const startWithinMs = 120_000;
 
@@ -46,7 +46,7 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
     linearizable: hasMaps,
     membersChange: hasMaps,
   });
-  // All but one: until the last node is upgraded, the cluster writes nothing that the release cannot read.
+  // Until the last node is upgraded, the cluster writes nothing that the earlier release can't read.
   const allButOne = options.nodes - 1;
   try {
     await load.startRound(1);
@@ -71,7 +71,7 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
   return figuresOf(load, { lost, untrue, other });
 }
 
-/** Replaces the program of the first `count` nodes, one after the other. */
+/** Restarts the first `count` nodes with a different checkout, one at a time. */
 async function replaceAll(
   cluster: SurvivalCluster,
   checkout: string,
@@ -84,7 +84,7 @@ async function replaceAll(
   }
 }
 
-/** Replaces the program of one node, as an operator does: stop, start, wait. */
+/** Stops a node, starts it from a different checkout and waits for it, as an operator would. */
 export async function replaceProgram(
   cluster: SurvivalCluster,
   number: number,
@@ -93,7 +93,7 @@ export async function replaceProgram(
 ): Promise<void> {
   const node = cluster.node(number);
   const code = await node.kill('SIGTERM');
-  if (code !== 0) throw new Error(`${node.id} ended with ${code}:\n${node.log}`);
+  if (code !== 0) throw new Error(`${node.id} exited with ${code}:\n${node.log}`);
   node.runsFrom(checkout);
   cluster.chaos.start(number);
   await node.ready(startWithinMs);
@@ -108,12 +108,12 @@ function figuresOf(
   const { acknowledged, unknown, notApplied, readsDone, readsFailed } = load.counts;
   return [
     atLeast('writes acknowledged', acknowledged, 100, ''),
-    atLeast('reads answered', readsDone, 100, ''),
+    atLeast('successful reads', readsDone, 100, ''),
     atMost('acknowledged writes lost', lost.length, 0, '', 0),
-    atMost('errors that said something wrong', untrue.length, 0, '', 0),
-    atMost('other promises broken', other.length, 0, '', 0),
-    shown('writes whose outcome the client was told is unknown', unknown),
-    shown('writes refused, and not applied', notApplied),
-    shown('reads that failed', readsFailed),
+    atMost('errors with an incorrect outcome', untrue.length, 0, '', 0),
+    atMost('other violations', other.length, 0, '', 0),
+    shown('writes with unknown outcome', unknown),
+    shown('writes rejected and not applied', notApplied),
+    shown('failed reads', readsFailed),
   ];
 }

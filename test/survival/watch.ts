@@ -1,6 +1,6 @@
 /**
- * A client that watches goes away while much changes, and a node is killed and started again. It goes on behind its token through another node and
- * has to be told everything. Then more changes than nodes remember, and it has to be told of a gap.
+ * A watcher disconnects while many keys change and a node restarts. When it resumes through another node, it must receive every
+ * change. If the changes then exceed what the nodes retain, it must receive a gap.
  */
 
 import { createClient } from 'nice-grpc';
@@ -15,18 +15,18 @@ import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { scanBucket } from './scanned-bucket.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
-/** What a short key takes in the log of changes, and more. */
+/** An upper bound on the change log space for one short key. */
 const logBytesPerChange = 48;
 const logBytesMin = 1024 * 1024;
 const longKeyBytes = 1_000;
-/** Other homes keep their logs by then, and what they have told since is where a watch could go on. */
+/** By this time, the other replicas keep change logs and have reported positions from which a watch can resume. */
 const settledMs = 3_000;
 const watchMsMax = 180_000;
 
 export const watch: Campaign = {
   name: 'watch',
   describes:
-    'a watch is away while much changes and a node is killed and started again: it is told all of it, or of a gap where nodes forget',
+    'a watch resumes after many changes and a node restart; it must get every change, or a gap if the log was truncated',
   defaults: { seconds: 0, keys: 100_000, rounds: 1, nodes: 5 },
   async run({ nodes, engine, keys: changes, seconds, say }) {
     const logBytes = Math.max(logBytesMin, changes * logBytesPerChange);
@@ -36,16 +36,16 @@ export const watch: Campaign = {
     const [first, second, third] = cluster.nodes as readonly [RealNode, RealNode, RealNode];
     const follower = new Follower();
     const beganMs = epochMs();
-    say('watching until the token knows a place in the log of every home');
+    say('watching until the resume token has a log position for every replica');
     await follower.follow(first, ({ completeUntil }) => isAfter(completeUntil, beganMs + settledMs));
     const leftMs = performance.now();
 
-    say(`${changes.toLocaleString('en')} changes while nobody watches`);
+    say(`${changes.toLocaleString('en')} changes while the watcher is disconnected`);
     const all = { through: cluster.others(first), level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM };
     let restarted: Promise<void> | undefined;
     const restart = async (): Promise<void> => {
       await first.kill('SIGKILL');
-      say(`${first.id} is killed, and starts again`);
+      say(`killing and restarting ${first.id}`);
       cluster.chaos.start(0);
       await first.ready();
     };
@@ -66,7 +66,7 @@ export const watch: Campaign = {
     const different = await follower.differences(cluster.nodes);
 
     const forgotten = Math.ceil((2 * logBytes * nodes) / (3 * longKeyBytes));
-    say(`${forgotten.toLocaleString('en')} changes of long keys while nobody watches`);
+    say(`${forgotten.toLocaleString('en')} changes to long keys while the watcher is disconnected`);
     await bulkWrite({
       ...all,
       keys: namesOf(forgotten, forgotten, longKeyBytes),
@@ -75,27 +75,27 @@ export const watch: Campaign = {
     const told = follower.changes;
     await follower.followAll(third);
     return [
-      shown('time that it was away', awaySeconds, 's'),
-      shown('changes while it was away', changes),
-      atLeast('changes that it was told afterwards', told - away, changes / 4, ''),
-      shown('time until it was told everything', goneOn, 's', 1),
+      shown('time disconnected', awaySeconds, 's'),
+      shown('changes while disconnected', changes),
+      atLeast('changes received after resuming', told - away, changes / 4, ''),
+      shown('time to catch up', goneOn, 's', 1),
       atMost('gaps', gaps, 0, '', 0),
       atMost('keys that differ from a scan', different, 0, '', 0),
-      shown('changes of which nodes forget the first ones', forgotten),
-      atLeast('gaps after them', follower.gaps - gaps, 1, ''),
-      atMost('keys that differ from a scan after that', await follower.differences(cluster.nodes), 0, '', 0),
+      shown('changes written to overflow the log', forgotten),
+      atLeast('gaps after the overflow', follower.gaps - gaps, 1, ''),
+      atMost('keys that differ from a scan after the overflow', await follower.differences(cluster.nodes), 0, '', 0),
     ];
   },
 };
 
-/** Follows the default bucket, and knows of each key what it was told last. */
+/** Watches the default bucket and tracks the latest state of each key. */
 class Follower {
   gaps = 0;
   changes = 0;
   readonly #states = new Map<string, string>();
   #token: Uint8Array = new Uint8Array(0);
 
-  /** Goes on behind the last message, until there is one with which it is to end. */
+  /** Resumes after the last message, and runs until `isLast` returns true. */
   async follow(through: RealNode, isLast: (message: WatchResponse) => boolean): Promise<void> {
     const client = createClient(WatchServiceDefinition, through.channel);
     const range = { bucket: '' };
@@ -105,10 +105,10 @@ class Follower {
       this.#hear(message);
       if (isLast(message)) return;
     }
-    throw new Error('assertion failed: a watch does not end by itself');
+    throw new Error('assertion failed: the watch ended unexpectedly');
   }
 
-  /** Until it was told all that was written before. Returns how many seconds passed until the last change came. */
+  /** Runs until all earlier writes have been received. Returns the seconds until the last change arrived. */
   async followAll(through: RealNode): Promise<number> {
     const startedMs = epochMs();
     let lastMs = startedMs;
@@ -119,7 +119,7 @@ class Follower {
     return (lastMs - startedMs) / 1000;
   }
 
-  /** How many keys are not as a scan shows them now. */
+  /** Counts the keys whose state differs from a fresh scan. */
   async differences(nodes: readonly RealNode[]): Promise<number> {
     const left = new Map(this.#states);
     let different = 0;
@@ -133,7 +133,7 @@ class Follower {
   }
 
   #hear({ changes, gap, resumeToken }: WatchResponse): void {
-    // All that exists follows.
+    // A gap is followed by a full snapshot.
     if (gap) this.#states.clear();
     if (gap) this.gaps++;
     for (const { key, state } of changes) {
@@ -147,7 +147,7 @@ class Follower {
   }
 }
 
-/** Empty: there is no value. */
+/** Returns an empty string if there is no value. */
 function textOf(state: GetResponse | undefined): string {
   const values = (state?.versions ?? []).map(({ body }) =>
     body?.$case === 'value' ? Buffer.from(body.value.data).toString() : '',
@@ -159,7 +159,7 @@ function isAfter(time: WatchResponse['completeUntil'], ms: number): boolean {
   return time !== undefined && Number(time.seconds) * 1_000 + time.nanos / 1e6 > ms;
 }
 
-/** `changes` names, of which `keys` differ. */
+/** Generates `changes` key names, of which `keys` are distinct. */
 function* namesOf(changes: number, keys: number, length = 0): Generator<Buffer, void, undefined> {
   for (let at = 0; at < changes; at++) yield Buffer.from(`changed/${at % keys}`.padEnd(length, '.'));
 }

@@ -36,7 +36,7 @@ const viewsMax = 5;
 
 /** When this process first saw each pod ready. Timestamps in the pod status come from the clocks of other machines. */
 let readySinceMs: ReadonlyMap<string, number> = new Map();
-/** What the previous and the current pass have logged, so that a lasting condition is logged once. */
+/** The messages from the previous and the current pass, so that a lasting condition is logged only once. */
 let logged = { previous: new Set<string>(), current: new Set<string>() };
 
 function log(message: string): void {
@@ -118,7 +118,7 @@ async function execute(step: Step, podOf: ReadonlyMap<string, Pod>): Promise<voi
   }
 }
 
-/** Makes one pass. Returns whether nothing is in progress. */
+/** Runs one reconciliation pass. Returns true if nothing is in progress. */
 async function reconcile(): Promise<boolean> {
   const list = async <Item>(path: string): Promise<readonly Item[]> =>
     (await callApi<{ items: Item[] }>('GET', `${path}?${selector}`)).items;

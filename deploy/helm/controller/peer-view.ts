@@ -1,4 +1,4 @@
-/** Reads from a node's metrics which members the cluster has, and which of them are up. */
+/** Reads the cluster's members and their states from a node's metrics. */
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ export async function readPeerView({ host, port, tls }: MetricsAddress): Promise
 }
 
 function parse(metrics: string): PeerView {
-  // A node that is starting or waiting to be added lists no peers, which must not pass for a cluster of one node.
+  // A node that is starting or waiting to be added lists no peers. Don't mistake it for a one-node cluster.
   if (!/^kindred_ready 1$/m.test(metrics)) throw new Error('the node is not ready');
   const states = metrics.matchAll(/^kindred_node_state\{peer="([^"]+)"\} (\d)$/gm);
   return new Map([...states].map(([, peer, state]) => [peer as string, state === '2']));

@@ -56,7 +56,7 @@ function nextStep(pods: readonly PodState[], members: ReadonlySet<string>, views
   const idle = outdated.find(({ name, phase }) => phase === 'stopped' || !members.has(name));
   if (idle !== undefined) return { kind: 'delete', pod: idle.name };
 
-  // Kubernetes needs most of a minute to notice a lost machine, so the views of the nodes count too.
+  // Kubernetes takes almost a minute to notice a lost machine, so also check the nodes' own views.
   const isUp = (member: string): boolean => views.every((view) => view.get(member) !== false);
   const podOf = new Map(pods.map((pod) => [pod.name, pod]));
   if (outdated.length === 0) {

@@ -1,4 +1,4 @@
-{{/* Labels by which services and policies find the pods. */}}
+{{/* The labels that services and policies use to select the pods. */}}
 {{- define "kindred.selector" -}}
 app.kubernetes.io/name: kindred
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -21,7 +21,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- .Values.zones | default (list "") | toJson }}
 {{- end }}
 
-{{/* The configuration of all nodes. The id of a member is the name of its pod. */}}
+{{/* The configuration shared by all nodes. A member's ID is its pod name. */}}
 {{- define "kindred.config" -}}
 {{ toYaml .Values.config }}
 members:
@@ -38,7 +38,7 @@ members:
 {{- end }}
 {{- end }}
 
-{{/* The name of a StatefulSet. Zone names may contain characters that the names of Kubernetes objects may not. */}}
+{{/* The name of a StatefulSet. Zone names may contain characters that are invalid in Kubernetes object names. */}}
 {{- define "kindred.set" -}}
 {{- $root := first . }}
 {{- $suffix := regexReplaceAll "[^a-z0-9-]" (lower (last .)) "-" }}
@@ -81,7 +81,7 @@ members:
 {{- $pods | toJson }}
 {{- end }}
 
-{{/* The host by which other nodes reach a pod. */}}
+{{/* The host name that other nodes use to reach a pod. */}}
 {{- define "kindred.host" -}}
 {{- $root := first . }}
 {{- printf "%s.%s-peers.%s.svc" (last .) $root.Release.Name $root.Release.Namespace }}
@@ -96,7 +96,7 @@ members:
 {{- list .Values .Chart.Version .Chart.AppVersion (.Files.Glob "controller/*.ts").AsConfig | toJson | sha256sum }}
 {{- end }}
 
-{{/* The variables of a node, except those that extraEnv replaces. */}}
+{{/* A node's environment variables, except those that extraEnv overrides. */}}
 {{- define "kindred.variables" -}}
 {{- $variables := dict }}
 {{- /* The image sets this variable, and variables override the configuration file. */}}
@@ -115,7 +115,7 @@ members:
 {{- $variables | toJson }}
 {{- end }}
 
-{{/* Whether the client port and /metrics reject plaintext. The defaults are those of the node. */}}
+{{/* Whether the client port and /metrics reject plaintext. The defaults match the server's. */}}
 {{- define "kindred.tlsRequired" -}}
 {{- $tls := .Values.config.tls | default dict }}
 {{- $clients := dig "clients" (ternary "off" "required" (empty (or .Values.tls.secret $tls.certificate))) $tls }}

@@ -1,4 +1,4 @@
-{{- /* Rejects an upgrade that would take members away. `lookup` finds nothing in `helm template` or before the cluster has formed. */}}
+{{- /* Rejects an upgrade that would delete cluster members. `lookup` finds nothing in `helm template` or before the cluster has formed. */}}
 {{- $published := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" .Release.Name) }}
 {{- $listed := dig "data" "members" "" $published | splitList " " }}
 {{- $pods := include "kindred.pods" . | fromJsonArray }}
@@ -7,7 +7,7 @@
 {{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $labels := $pod.metadata.labels | default dict }}
 {{- if and (eq (get $labels "app.kubernetes.io/name") "kindred") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) }}
-{{- /* Only members are ready. That also identifies them before the controller has listed them. */}}
+{{- /* Only members become ready, so readiness identifies them even before the controller has listed them. */}}
 {{- $isMember := has $pod.metadata.name $listed }}
 {{- range $pod.status.conditions }}
 {{- $isMember = or $isMember (and (eq .type "Ready") (eq .status "True")) }}

@@ -103,7 +103,7 @@ spec:
   replicas: 1
   strategy:
     type: Recreate
-  # A new pod becomes ready when the rollout is complete, which takes long in a large cluster.
+  # A new pod becomes ready when the rollout is complete, which can take a long time in a large cluster.
   progressDeadlineSeconds: 86400
   selector:
     matchLabels: &controller

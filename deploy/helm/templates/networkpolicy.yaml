@@ -1,4 +1,4 @@
-# Whoever reaches the peer port can forge records, so only nodes may. Needs a network plugin that enforces policies.
+# Access to the peer port allows forging records, so restrict it to nodes. Requires a network plugin that enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# For clients: any node that is ready takes any request.
+# The client service. Any ready node can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,7 @@ spec:
       targetPort: grpc
       appProtocol: {{ ternary "https" "kubernetes.io/h2c" (include "kindred.tlsRequired" . | fromJson).clients }}
 ---
-# Gives each pod a name. Nodes become ready only after they have found each other.
+# Gives each pod a DNS name even before it is ready, because nodes must find each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:

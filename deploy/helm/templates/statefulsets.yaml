@@ -18,7 +18,7 @@ metadata:
 spec:
   serviceName: {{ $.Release.Name }}-peers
   replicas: {{ len $set.pods }}
-  # Nodes wait for each other, so all have to start at once.
+  # Nodes wait for each other, so they must all start at once.
   podManagementPolicy: Parallel
   # A rolling update would restart a pod in every StatefulSet at once, even while another pod is down. The controller restarts the pods.
   updateStrategy:
@@ -45,7 +45,7 @@ spec:
         prometheus.io/scheme: https
         {{- end }}
     spec:
-      # Neither the token nor the variables of services are of use to a node.
+      # Nodes don't need the service account token or the service environment variables.
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- with $.Values.imagePullSecrets }}
@@ -71,7 +71,7 @@ spec:
                 matchLabels: {{- include "kindred.selector" $ | nindent 18 }}
       {{- end }}
       securityContext: {{- include "kindred.podSecurity" $ | nindent 8 }}
-      # 5 s until clients are sent elsewhere, and 15 s in which the node drains and closes its store.
+      # Allows 5 s for clients to be routed elsewhere, and 15 s for the node to drain and close its store.
       terminationGracePeriodSeconds: 30
       containers:
         - name: kindred
@@ -114,7 +114,7 @@ spec:
               port: http
             periodSeconds: 2
             failureThreshold: 60
-          # A node whose disk hangs answers late. Starting it again would not help, so it has a minute.
+          # A node with a hung disk responds slowly. A restart wouldn't help, so allow it a minute.
           livenessProbe:
             httpGet: *alive
             periodSeconds: 10
