@@ -1,16 +1,16 @@
-// Two people add items to a shared shopping cart at the same time, and no item is lost.
+// Two people share a shopping cart. Both put something in at the same time, and nothing is lost.
 import { Client, jsonSetUnion, Value } from 'kindred-db-client';
 
 const local = ['127.0.0.1:7400', '127.0.0.1:7401', '127.0.0.1:7402'];
 const client = new Client(process.argv.length > 2 ? process.argv.slice(2) : local, {
-  // Merge concurrent carts by taking their union.
+  // What becomes of carts that raced: their union.
   resolvers: { default: jsonSetUnion },
 });
 
-// The first write returns a context that covers the milk.
+// The first write. Its context says: "I have seen the milk".
 const { context } = await client.put('default', 'cart', Value.json(['milk']));
 
-// Ann and Ben both write with that context, so neither has seen the other's item.
+// Ann and Ben have both seen the milk, and not each other.
 await client.put('default', 'cart', Value.json(['milk', 'eggs']), { context });
 await client.put('default', 'cart', Value.json(['milk', 'bread']), { context });
 
@@ -21,7 +21,7 @@ if (cart.state === 'conflict') {
   console.log('two carts:', carts);
 }
 
-// An update merges the siblings, then applies its change.
+// An update resolves what raced, then makes its change.
 const { value } = await client.update('default', 'cart', (current) => {
   const items = current === undefined ? [] : JSON.parse(current.text());
   return Value.json([...items, 'tea']);
