@@ -20,7 +20,6 @@ export interface StoreHandshakesDependencies {
 }
 
 export class StoreHandshakes {
-  /** The number of times that a store was found to be outdated. */
   outdated = 0;
   readonly #deps: StoreHandshakesDependencies;
   readonly #cut = new Set<string>();

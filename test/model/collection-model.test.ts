@@ -3,10 +3,7 @@ import { runCollectionModel } from './collection-model.ts';
 import { type CollectionRules, plantedBugs, realRules } from './collection-rules.ts';
 
 const runs = 2_000;
-/**
- * The first of 40,000 runs that finds each planted bug. If a change to the model moves a bug to another run, the test searches from
- * the start and reports the new number.
- */
+/** The first of 40,000 runs that finds each planted bug. If a model change moves a bug, the test reports the new number. */
 const foundIn: Readonly<Record<string, number>> = {
   'collected-by-the-clock': 49,
   'collected-without-waiting': 14_131,

@@ -53,7 +53,6 @@ export interface CollectionRun {
 
 export type Trace = (line: string) => void;
 
-/** Executes one run, which the seed fully determines. */
 export function runCollectionModel(seed: number, rules: CollectionRules, trace?: Trace): CollectionRun {
   return new Model(seed, rules, trace).play();
 }

@@ -1,7 +1,4 @@
-/**
- * The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here, which shows that
- * it can catch real ones.
- */
+/** The tombstone rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
 import type { HandshakeStore } from '../../src/core/membership/store-process.ts';
 import {
@@ -42,9 +39,7 @@ export interface CollectionRules {
   readonly marksExchanges: boolean;
   /** Whether a store with another store's data waits for all peers to validate it before it serves. */
   readonly waitsForJudges: boolean;
-  /** Whether a process drops its pending repairs after a stall. */
   readonly dropsLateRepairs: boolean;
-  /** Whether ages use running time instead of the wall clock. */
   readonly runningTime: boolean;
 }
 
@@ -83,7 +78,6 @@ export const plantedBugs: Readonly<Record<string, CollectionRules>> = {
   },
   /** Keeps trusting anti-entropy results after the peer returns with a different store. */
   'comparisons-outlive-their-store': { ...realRules, stillValid: (kept) => kept },
-  /** Accepts hints of any age. */
   'hints-unfenced': { ...realRules, takesHint: () => true, hintAgePart: Number.POSITIVE_INFINITY },
   /** Applies the arrival time of an older tombstone to the current one. */
   'index-not-bound-to-the-record': { ...realRules, entryCounts: () => true },

@@ -42,7 +42,6 @@ export interface HistoryRun {
   readonly closed: number;
 }
 
-/** Executes one run, which the seed fully determines. */
 export function runHistoryModel(seed: number, rules: HistoryRules, trace?: Trace): HistoryRun {
   const model = new HistoryModel(seed, rules, trace);
   try {
@@ -219,9 +218,7 @@ class HistoryModel {
     return decoded.context;
   }
 
-  /**
-   * Returns the writes that the reader saw and the context covers. Compacted epochs cover only what the receiver has in `known`.
-   */
+  /** Returns the writes that the reader saw and the context covers. Compacted epochs cover only the writes in `known`. */
   #pastOf({ clock, dots }: CausalContext, reader: Reader, known: VectorClock): number {
     const closed = clock.filter(({ counter }) => counter === allWrites);
     const open = clock.filter(({ counter }) => counter !== allWrites);

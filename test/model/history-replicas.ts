@@ -52,12 +52,10 @@ export class HistoryReplicas {
   readonly policy: ConflictPolicy;
   readonly specification: RecordSpecification;
   readonly nodes: readonly Node[];
-  /** The dot of each write. */
   readonly dots: Dot[] = [];
   nowMs = 1;
   /** The number of compactions. */
   closed = 0;
-  /** The first violation. */
   violation: string | undefined;
   readonly #rules: HistoryRules;
   readonly #trace: Trace | undefined;

@@ -5,16 +5,13 @@ import { type CompleteTo, closeEpochs, lastEpoch } from '../../src/core/causalit
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 
 export interface HistoryRules {
-  /** Whether compaction waits for earlier messages. */
   readonly waitsForMessages: boolean;
-  /** Whether compaction waits for other nodes' hints. */
   readonly waitsForHints: boolean;
   readonly waitsForOwnHints: boolean;
   /** Whether an exchange that started too early still counts. */
   readonly countsOldExchanges: boolean;
   /** Whether one exchange with each peer is enough for both steps. */
   readonly comparesOnce: boolean;
-  /** Whether compaction needs an exchange with every peer instead of just one. */
   readonly comparesWithAll: boolean;
   /** Whether epochs are recorded before the wait instead of after it. */
   readonly notesBefore: boolean;

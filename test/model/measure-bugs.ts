@@ -1,5 +1,3 @@
-/** Measures how many random runs it takes to find each planted bug. */
-
 import type { Model } from './models.ts';
 
 /** Enough to distinguish a reliable detection from a lucky one. */

@@ -1,5 +1,3 @@
-/** The models available to `npm run model`. */
-
 import { type ConsensusBug, consensusBugs } from './consensus/consensus-bugs.ts';
 import { runConsensusModel } from './consensus/consensus-model.ts';
 import { type GrowingBug, growingBugs } from './growing/growing-bugs.ts';

@@ -62,7 +62,6 @@ export interface Violation {
 
 export type Trace = (line: string) => void;
 
-/** Executes one run, which the seed fully determines. */
 export function runRecordModel(seed: number, rules: RecordRules, trace?: Trace): Violation | undefined {
   const run = new RecordRun(seed, rules, trace);
   try {
@@ -569,7 +568,6 @@ class RecordRun {
     return dots.reduce((named, single) => named | (1 << this.#writeOf(single)), this.#coveredBy(clock));
   }
 
-  /** Returns the writes that the clock covers. */
   #coveredBy(clock: VectorClock): number {
     let covered = 0;
     for (let write = 0; write < this.#dots.length; write++) {

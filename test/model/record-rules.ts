@@ -1,7 +1,4 @@
-/**
- * The record rules under test, and planted bugs that each break one rule. The model must find every bug here, which shows that it
- * can catch real ones.
- */
+/** The record rules under test, and planted bugs that each break one rule. The model must find every bug here. */
 
 import {
   clockHash,
@@ -46,7 +43,6 @@ export interface RecordRules {
   readonly merge: (a: VersionedRecord, b: VersionedRecord, policy: ConflictPolicy) => VersionedRecord;
   /** Returns the record that the coordinating replica sends after a write. */
   readonly outgoing: (record: VersionedRecord, dot: Dot) => VersionedRecord;
-  /** Returns the versions that a reader sees. */
   readonly shown: (record: VersionedRecord) => readonly Version[];
 }
 
@@ -96,7 +92,6 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     return { clock: merged.clock, versions };
   }),
 
-  /** Readers see every attempt of a request. */
   'retries-shown-side-by-side': { ...realRules, shown: (record) => record.versions },
 
   /** Replicas don't remember requests, so a retry that arrives after its duplicate was replaced becomes a sibling. */
@@ -153,7 +148,6 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     },
   },
 
-  /** A write with a context adds a sibling, as a blind write does. */
   'context-ignored': {
     ...realRules,
     decide: (local, intent, rules) => {

@@ -8,7 +8,6 @@
 
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
 
-/** The maximum number of writes in a run. */
 export const writesMax = 30;
 
 export interface SetState {
@@ -44,7 +43,6 @@ export interface SpecifiedReplica {
 
 export class RecordSpecification {
   readonly writes: SpecifiedWrite[] = [];
-  /** The writes that were acknowledged to their clients. */
   acknowledged = 0;
   readonly #policy: ConflictPolicy;
   readonly #retriesOf: number[] = [];
@@ -53,7 +51,6 @@ export class RecordSpecification {
     this.#policy = policy;
   }
 
-  /** Returns the state after applying a write to `local`. */
   write(local: SetState, write: SpecifiedWrite, { remembered, isOld }: SpecifiedReplica): SetState {
     let superseded = write.past;
     for (const held of isOld ? [] : members(local.held)) {
@@ -124,7 +121,6 @@ export class RecordSpecification {
     return replaced;
   }
 
-  /** Returns the state's write for this request, if any. */
   heldOfRequest(state: SetState, request: number): number | undefined {
     const both = state.held & (this.#retriesOf[request] ?? 0);
     return both === 0 ? undefined : 31 - Math.clz32(both & -both);
@@ -175,10 +171,7 @@ export class RecordSpecification {
     return whole;
   }
 
-  /**
-   * Returns only the last write under last-write-wins. Otherwise returns all writes, but an old node keeps only the smallest
-   * duplicate.
-   */
+  /** Applies the conflict policy. With siblings, all writes stay, except that an old node keeps only the smallest duplicate. */
   #settled(held: number, isOld: boolean): number {
     if (this.#policy === 'last-write-wins') return this.#extreme(held, compareByTime);
     if (!isOld) return held;
@@ -232,7 +225,6 @@ function members(set: number): readonly number[] {
   return writes;
 }
 
-/** Formats a set as a list of write numbers. */
 export function setText(set: number): string {
   return `{${members(set).join(' ')}}`;
 }

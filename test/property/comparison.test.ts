@@ -144,7 +144,6 @@ test('a response of the wrong length ends the walk', () => {
   expect(exchange.told(new Uint8Array(24), new Uint8Array(32))).toBe(false);
 });
 
-/** Returns one page of a listing. */
 function pageOf(all: readonly ListedKey[], after: Uint8Array | undefined, size: number): ListingPage {
   const rest = after === undefined ? all : all.filter(({ key }) => compareBytes(key, after) > 0);
   return { entries: rest.slice(0, size), more: rest.length > size };

@@ -37,7 +37,6 @@ const step = fc.record({
   at: replica,
   from: replica,
   laterBy: fc.nat({ max: 40 }),
-  /** `undefined` means no expiration. */
   ttl: fc.option(fc.integer({ min: 1, max: 60 }), { nil: undefined }),
 });
 type Step = typeof step extends fc.Arbitrary<infer One> ? One : never;

@@ -1,6 +1,4 @@
-/**
- * Checks the laws in src/core/crdt/data-type.ts for every CRDT, and compares each type with a reference that keeps all operations.
- */
+/** Checks every CRDT against the laws in src/core/crdt/data-type.ts and against a reference that keeps all operations. */
 
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';

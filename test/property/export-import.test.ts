@@ -1,7 +1,4 @@
-/**
- * Checks that importing exports of different ages, in any order, preserves siblings and never restores replaced values. The check
- * must also catch two planted bugs.
- */
+/** Checks that importing exports of different ages, in any order, preserves siblings and never restores replaced values. */
 
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';

@@ -1,6 +1,4 @@
-/**
- * Checks that src/core/cluster-map/paxos never decides two maps with the same version, despite message, process and disk faults.
- */
+/** Checks that src/core/cluster-map/paxos stays safe despite message, process and disk faults. */
 
 import { expect, test } from 'vitest';
 import { VotingCluster, type VotingOptions } from '../support/clusters/voting-cluster.ts';

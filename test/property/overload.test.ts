@@ -1,5 +1,3 @@
-/** Checks `FairQueue` against a naive reference. */
-
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { FairQueue } from '../../src/core/admission/fair-queue.ts';

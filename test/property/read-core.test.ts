@@ -1,7 +1,4 @@
-/**
- * Checks that the read core keeps its guarantees for any order of responses, failures and repairs. Replicas are modeled as sets of
- * writes.
- */
+/** Checks that the read core keeps its guarantees for any order of responses, failures and repairs. */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -47,7 +44,6 @@ interface Replica {
   damaged: boolean;
 }
 
-/** A response in flight to the core. */
 interface InFlight {
   readonly kind: 'record' | 'digest' | 'repair';
   readonly replica: Replica;

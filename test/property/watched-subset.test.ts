@@ -1,5 +1,3 @@
-/** Checks how a node selects the peers that it monitors. */
-
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { watchedSubset } from '../../src/core/membership/watched-subset.ts';

@@ -90,7 +90,6 @@ export class CrashWorkload {
     );
   }
 
-  /** Stops the writers after their current writes. */
   async stop(): Promise<void> {
     this.#stopping = true;
     await this.#running;

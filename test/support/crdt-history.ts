@@ -37,7 +37,6 @@ export interface Holding {
 export interface CrdtHistory {
   /** Every state that any replica held, in order. */
   readonly held: readonly Holding[];
-  /** The replica's state before and after each step. */
   readonly steps: readonly { readonly before: Holding; readonly after: Holding }[];
   /** The final state of each replica. */
   readonly replicas: readonly Holding[];
@@ -188,7 +187,6 @@ function meaning(type: TypeName, known: ReadonlySet<Operation>, operation: Opera
   return { ...operation, change: { ...change, change: best } as Change };
 }
 
-/** Returns the updates that no removal has canceled. */
 function notRemoved(known: ReadonlySet<Operation>): readonly Operation[] {
   const all = [...known];
   const removals = all.filter(({ change }) => change.type === 'remove');

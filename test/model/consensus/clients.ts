@@ -137,7 +137,6 @@ export class Clients {
   }
 }
 
-/** Executes a client request on a node. */
 export function serveClient(
   world: World,
   { to: node, operation, attempt }: Extract<Message, { readonly kind: 'request' }>,

@@ -1,7 +1,4 @@
-/**
- * Planted bugs that each omit one rule of the protocol. Every bug must make some run fail. `README.md` lists how many runs that
- * takes.
- */
+/** Planted bugs that each omit one rule of the protocol. `README.md` lists how many runs it takes to find them. */
 
 import type { Theme } from './weather.ts';
 

@@ -1,7 +1,4 @@
-/**
- * A randomized model of one linearizable key that runs Kindred's own decision logic. `README.md` describes the faults, the checks
- * and the assumptions.
- */
+/** A randomized model of one linearizable key. `README.md` describes the faults, the checks and the assumptions. */
 
 import { Clients, serveClient } from './clients.ts';
 import type { ConsensusBug } from './consensus-bugs.ts';
@@ -23,7 +20,6 @@ export interface ConsensusRun {
   readonly counts: Counts;
 }
 
-/** Executes one run, which the seed fully determines. */
 export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trace): ConsensusRun {
   const world = new World(seed, bug, trace);
   const history = new History();
@@ -74,7 +70,6 @@ function act(world: World, node: Node, clients: Clients): void {
   if (waits.size > 0 && world.chance(weather.impatience)) endWait(node, random.pick([...waits]), undefined);
 }
 
-/** Delivers messages in random order. */
 function deliverSome(world: World, clients: Clients): void {
   const { messages, late, random, weather, step } = world;
   for (let at = late.length - 1; at >= 0; at--) {

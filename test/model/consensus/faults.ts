@@ -1,5 +1,3 @@
-/** Injects crashes, lost disks and corruption. */
-
 import { Leadership } from '../../../src/core/linearizable/leadership.ts';
 import { roundOf } from '../../../src/core/linearizable/stamp.ts';
 import { type Node, newOwner, recordText, type World } from './world.ts';

@@ -70,9 +70,7 @@ export function askOwners(
   }
 }
 
-/**
- * Runs an operation on the key as its leader. The result is `undefined` if the node isn't the leader and can't acquire a ballot.
- */
+/** Runs an operation as the key's leader. The result is `undefined` if the node can't become the leader. */
 export function lead<Result>(
   world: World,
   node: Node,

@@ -1,5 +1,3 @@
-/** Background work on the key. */
-
 import {
   collectDeletion,
   handOverKey,
@@ -60,10 +58,7 @@ export function repair(world: World, node: Node, to: Node): void {
   });
 }
 
-/**
- * Makes the leader repair acceptors that lack the record. In the copy phase it can't query the new acceptors, so it always
- * rewrites.
- */
+/** Repairs acceptors that lack the record. In the copy phase, the leader can't query the new ones, so it always rewrites. */
 export function repairAll(world: World, node: Node): void {
   if (node.lead === undefined) return;
   const isCopying = world.layoutOf(node).step === 'copy';
@@ -77,7 +72,6 @@ export function anyOwner(world: World, node: Node): Node | undefined {
   return world.nodeWith(world.random.pick(allOwners(groups)));
 }
 
-/** Reports an acceptor's corrupt record to a random node. */
 export function report(world: World, { held }: Node): void {
   const { store: owner, damage: corruption } = held;
   if (corruption > 0)

@@ -1,5 +1,3 @@
-/** Client operations and their results. */
-
 import type { Condition } from '../../../src/core/linearizable/key-request.ts';
 
 /** The latest state of the key that a client has seen. */

@@ -81,7 +81,6 @@ const movingAll: Partial<Weather> = {
   },
 };
 
-/** The overrides for each scenario. */
 const themes: Readonly<Record<Theme, Partial<Weather>>> = {
   all: {},
   races: { pace: 0.3 },

@@ -33,7 +33,6 @@ export interface OwnerState {
   damage: number;
 }
 
-/** A pending disk write and its completion callback. */
 interface QueuedChange {
   readonly change: Partial<OwnerState>;
   readonly stored: (() => void) | undefined;
@@ -45,7 +44,6 @@ export interface Wait {
   readonly answered: Set<number>;
   readonly shown: ShownState[];
   readonly isEnough: (has: (owner: number) => boolean) => boolean;
-  /** Whether a response from an acceptor with a corrupt record counts. */
   readonly countsCorrupt: boolean;
   /** Set if the caller is waiting for a write of this key to finish instead of for responses. */
   readonly key: LedKey | undefined;
@@ -64,7 +62,6 @@ export interface Node {
   queue: QueuedChange[];
   lead: Leadership | undefined;
   isTakingRound: boolean;
-  /** The highest ballot that the node has seen. */
   greatestRound: number;
   waits: Set<Wait>;
   /** The requests that the node has applied. Used only by a planted bug. */
@@ -77,13 +74,11 @@ export interface PromiseCall {
   readonly leader: Leader;
 }
 
-/** A request to an acceptor. */
 export interface CallMessage {
   readonly kind: 'call';
   readonly from: Node;
   readonly process: number;
   readonly to: Node;
-  /** The destination store. */
   readonly store: number;
   /** The layout that routed the call. */
   readonly layout: number;
@@ -128,13 +123,11 @@ export type Message =
 export type Trace = (line: string) => void;
 
 export interface Counts {
-  /** Ballots acquired. */
   rounds: number;
   /** Tombstones collected by an acceptor. */
   collected: number;
   /** Corrupt records rewritten. */
   repaired: number;
-  /** Membership changes completed. */
   changes: number;
   /** Reads served without the leader. */
   quorumReads: number;
@@ -177,7 +170,6 @@ export class World {
     this.layouts = [{ number: 0, step: 'settled', groups: [this.wanted.map((index) => index + 1)] }];
   }
 
-  /** Returns true with the given probability, from 0 to 1. */
   chance(probability: number): boolean {
     return this.random.next() < probability * 0x1_0000_0000;
   }
@@ -248,7 +240,6 @@ export class World {
     if (!this.chance(this.weather.diskLag)) this.flush(node, node.queue.length);
   }
 
-  /** Writes the oldest queued changes to disk. */
   flush(node: Node, count: number): void {
     const flushed = node.queue.splice(0, count);
     for (const { change } of flushed) Object.assign(node.disk, change);
@@ -278,7 +269,6 @@ function newNode(index: number, owner: OwnerState): Node {
 
 export const keyName = 'key';
 
-/** Formats a record for traces. */
 export function recordText(record: LinearizableRecord | undefined): string {
   if (record === undefined) return 'nothing';
   const what = record.value === undefined ? 'deletion' : 'value';

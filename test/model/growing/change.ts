@@ -1,5 +1,3 @@
-/** Computes the next cluster map, and decides when a node may leave. */
-
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { ClusterMap, Owners, VoterEntry } from './cluster-map.ts';
@@ -78,10 +76,7 @@ function planOwners(world: World, present: readonly Owners[]): readonly Owners[]
   });
 }
 
-/**
- * Usually picks current voters that hold keys, because other nodes may leave. Occasionally picks any node, even one with a new
- * disk.
- */
+/** Usually picks current voters that hold keys, since other nodes may leave. Sometimes picks any node, even with a new disk. */
 function nextVoters(
   world: World,
   { deciders: voters }: ClusterMap,

@@ -174,7 +174,6 @@ function nodesOf(groups: readonly ResponseGroup[]): Set<NodeId> {
   return new Set(groups.flatMap(({ nodes }) => nodes));
 }
 
-/** Handles a replica's response. */
 export function hear(world: World, request: ClientRequest, { kind, from, attempt, record }: Message): void {
   if (request.isOver || (request.attempt !== attempt && world.bug !== 'answers-kept')) return;
   if (request.kind === 'write') {
@@ -217,7 +216,6 @@ function consider(world: World, request: ClientRequest): void {
   world.check.readResponded(key, level, request.promise, request.merged);
 }
 
-/** Formats the write numbers for traces. */
 function writesIn(bits: number): string {
   const numbers = Array.from({ length: writesMax }, (_, at) => at).filter((at) => ((bits >> at) & 1) === 1);
   return numbers.length === 0 ? 'none' : numbers.join(' ');

@@ -47,7 +47,6 @@ export function isNextOwner(map: ClusterMap, key: number, node: NodeId): boolean
   return nextOwners(map, key).includes(node);
 }
 
-/** Formats a map for traces. */
 export function describeMap({ number, step, owners, next, deciders: voters }: ClusterMap): string {
   const change = next === undefined ? '' : `, next ${next.map((nodes) => nodes.join(' ')).join(' | ')}`;
   const votes = voters.map(({ node, store }) => `${node}/${store}`).join(' ');

@@ -1,5 +1,3 @@
-/** Injects crashes and a lost disk. */
-
 import { mergeHeld, nothingHeld } from './held-record.ts';
 import { isUsable, keyCount, type Node, type World } from './world.ts';
 
@@ -21,7 +19,6 @@ export function crashSome(world: World, node: Node): void {
   for (const each of isPowerFailure ? world.nodes : [node]) if (each.state !== 'left') crash(world, each);
 }
 
-/** Restarts a node with an empty disk. */
 export function loseDisk(world: World): void {
   const node = world.random.pick(world.nodes.filter(isUsable));
   for (let key = 0; key < keyCount; key++) {

@@ -1,7 +1,4 @@
-/**
- * Planted bugs that each omit one rule of the protocol. Every bug must make some run fail. `README.md` lists how many runs that
- * takes.
- */
+/** Planted bugs that each omit one rule of the protocol. `README.md` lists how many runs it takes to find them. */
 
 export const growingBugs = {
   'naive-change': 'nodes route keys to the new replicas immediately and copy the records afterward',

@@ -1,7 +1,4 @@
-/**
- * A randomized model of membership changes while clients write, delete and read. Messages are lost, duplicated and delayed. Nodes
- * crash, stall, leave and lose a disk. `README.md` describes the checks and the assumptions.
- */
+/** A randomized model of membership changes under client traffic and faults. `README.md` describes the assumptions. */
 
 import { leave } from './change.ts';
 import type { GrowingViolation } from './check.ts';
@@ -25,7 +22,6 @@ export interface GrowingRun {
   readonly collections: number;
 }
 
-/** Executes one run, which the seed fully determines. */
 export function runGrowingModel(seed: number, bug?: GrowingBug, trace?: Trace): GrowingRun {
   const world = new World(seed, bug, trace);
   const { check, random } = world;
@@ -40,7 +36,6 @@ export function runGrowingModel(seed: number, bug?: GrowingBug, trace?: Trace): 
   return { violation: check.violation, changes: world.changes, collections: world.collections };
 }
 
-/** Delivers a random in-flight message. */
 function deliverOne(world: World): void {
   const { messages, random } = world;
   const at = random.below(messages.length);

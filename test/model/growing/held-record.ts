@@ -4,7 +4,6 @@
  */
 
 export interface HeldRecord {
-  /** The writes that the record has seen. */
   readonly seen: number;
   /** The values in `seen` that no later write has replaced or deleted. */
   readonly live: number;

@@ -1,7 +1,4 @@
-/**
- * Checks whether any possible read would violate a guarantee right now. Actual reads are too rare for this, and their read repair
- * hides bugs.
- */
+/** Checks whether any possible read would violate a guarantee. Actual reads are too rare, and their repairs hide bugs. */
 
 import { lackingGroup } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';

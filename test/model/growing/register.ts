@@ -96,7 +96,6 @@ export function vote(world: World, node: Node, { kind, from, map, ballot, accept
   }
 }
 
-/** Handles a vote on the proposer. */
 export function countVote(world: World, node: Node, { kind, from, map, ballot, accepted }: Message): void {
   const { proposal } = node;
   if (proposal === undefined || proposal.base !== map || proposal.ballot !== ballot || node.map !== map) {

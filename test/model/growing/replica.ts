@@ -124,7 +124,6 @@ function finishIfCompared(world: World, node: Node, key: number, { map, reached 
   world.trace?.(`${node.id} has finished key ${key} under map ${map.number}`);
 }
 
-/** Performs the node's background work for each key. */
 export function workOnRecords(world: World, node: Node): void {
   for (let key = 0; key < keyCount; key++) {
     const { map, id } = node;
@@ -173,7 +172,6 @@ function fill(world: World, node: Node, key: number): void {
   }
 }
 
-/** Runs anti-entropy between replicas. */
 function repairAnother(world: World, node: Node, key: number): void {
   const to = world.random.pick(node.map.owners[key] as Owners);
   if (!world.random.percent(world.bug === 'naive-change' ? 20 : 1)) return;

@@ -57,7 +57,6 @@ export interface Proposal {
 export interface Node {
   readonly id: NodeId;
   state: 'up' | 'down' | 'standing still' | 'left';
-  /** The ID of the node's store. */
   store: number;
   /** Such a node votes again once a map lists its new store, but never holds keys again in this model. */
   hasLostDisk: boolean;
@@ -255,7 +254,6 @@ export class World {
     });
   }
 
-  /** Adopts the map if it is newer than the node's own. */
   learn(node: Node, map: ClusterMap): void {
     if (map.number > node.map.number) node.map = map;
   }

@@ -43,7 +43,6 @@ export class Exchanges {
     this.#all.push({ ...start, step: 'first', at: 0, theirs: 0 });
   }
 
-  /** Cancels the exchanges of a stopped node. */
   stopped(replica: Replica): void {
     this.#all = this.#all.filter(({ own, peer }) => own !== replica && peer !== replica);
   }

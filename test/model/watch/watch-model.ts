@@ -1,7 +1,4 @@
-/**
- * A randomized model of watches on a few partitions that runs Kindred's own watch logic (`src/core/watch`). Writes arrive late,
- * replicas stop and start, and logs are short. `README.md` describes the checks and the assumptions.
- */
+/** A randomized model of watches on a few partitions. `README.md` describes the faults, the checks and the assumptions. */
 
 import { Exchanges } from './comparisons.ts';
 import type { WatchBug } from './watch-bugs.ts';
@@ -18,7 +15,6 @@ export interface WatchModelRun {
   readonly moves: number;
 }
 
-/** Executes one run, which the seed fully determines. */
 export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): WatchModelRun {
   const world = new World(seed, bug, trace);
   const { random, homes: replicas } = world;

@@ -1,6 +1,4 @@
-/**
- * A client that watches all keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts` step by step.
- */
+/** A client that watches all keys, and the node that serves it. Mirrors `src/watch/watch-run.ts` and `watch-round.ts`. */
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';

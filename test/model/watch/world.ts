@@ -139,7 +139,6 @@ export class World {
     this.log(() => `${replica.id} queues ${key}:${state.toString(2)} as change ${at}`);
   }
 
-  /** Writes one queued change to disk. */
   store(replica: Replica): void {
     const next = replica.queue.shift();
     if (next === undefined) return;

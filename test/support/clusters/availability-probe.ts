@@ -12,9 +12,7 @@ export interface AvailabilityProbeOptions {
   readonly bucket: string;
   /** The number of keys per node, each with that node as its first replica. */
   readonly keysPerNode: number;
-  /** The delay between two writes of a key. */
   readonly pauseMs: number;
-  /** The timeout for an attempt on one node. */
   readonly attemptMs: number;
 }
 
@@ -30,7 +28,6 @@ interface ProbedKey {
   readonly key: Buffer;
   /** The key's first replica. */
   readonly coordinator: RealNode;
-  /** The times at which writes were acknowledged. */
   readonly acknowledgedMs: number[];
 }
 
@@ -53,7 +50,6 @@ export class AvailabilityProbe {
     this.#options = { ...defaults, ...options };
   }
 
-  /** Finds keys for every node and starts writing them. */
   async start(): Promise<void> {
     this.#stopped = false;
     this.#keys = await this.#choose();

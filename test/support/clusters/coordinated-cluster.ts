@@ -73,9 +73,8 @@ export class CoordinatedCluster {
   usualMs: number | undefined;
   /** The corruption counter of the local replica. */
   damage = 0;
-  /** What the local replica waits for before it can create a version. */
+  /** Returns a promise if the local replica must wait before it can create a version. */
   prepare: CoordinatingReplica['prepare'] = () => undefined;
-  /** The local replica's write handler. */
   coordinate: Coordinate = () => queued(madeOf(recordOf(9)));
   hintsWritten = 0;
   hinted: HintedWrites['write'] = async () => {

@@ -36,7 +36,6 @@ export class BreakableEngine implements StorageEngine {
     };
   }
 
-  /** Makes all later writes fail. */
   fail(code: EngineErrorCode): void {
     this.#failure = code;
   }

@@ -1,7 +1,4 @@
-/**
- * A cluster of real `kindred server` processes with real disks, on free loopback ports. Processes are killed by PID, and none
- * outlives the test.
- */
+/** Real `kindred server` processes with real disks on free loopback ports. They are killed by PID when the test ends. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -35,11 +32,9 @@ export const quickFlags: readonly string[] = [
 export interface RealClusterOptions {
   readonly nodes?: number;
   readonly engine?: 'lsm' | 'btree' | 'memory';
-  /** Extra `kindred server` flags for all nodes. */
   readonly flags?: readonly string[];
   /** The script that the nodes run. Default: see `program.ts`. */
   readonly program?: string;
-  /** Node.js flags, which precede the script. */
   readonly nodeFlags?: readonly string[];
   /** The parent of the data directories. Defaults to a temporary directory that is removed afterward. */
   readonly directory?: string;
@@ -60,7 +55,6 @@ export class RealNode {
   readonly id: string;
   readonly ports: { readonly client: number; readonly peer: number; readonly http: number };
   readonly data: string;
-  /** The listen host. */
   readonly host: string;
   readonly keyValue: KeyValueServiceClient;
   readonly diagnostics: DiagnosticServiceClient;
@@ -131,7 +125,6 @@ export class RealNode {
     return this.#exited;
   }
 
-  /** Sends the signal and waits for the process to exit. */
   async kill(signal: NodeJS.Signals): Promise<number | string> {
     this.#child?.kill(signal);
     return await this.#exited;

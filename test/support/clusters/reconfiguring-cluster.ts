@@ -38,7 +38,6 @@ export interface ReconfiguringMember {
 export class ReconfiguringCluster {
   readonly env: FakeEnv = new FakeEnv();
   readonly members: Map<string, ReconfiguringMember> = new Map();
-  /** Nodes that are waiting to be added. */
   readonly waiting: MapMember[] = [];
   readonly #plans = new Map<string, string>();
   readonly #ids: readonly string[];
@@ -59,7 +58,6 @@ export class ReconfiguringCluster {
     return member;
   }
 
-  /** Starts a node that waits to be added. */
   async join(id: string): Promise<void> {
     const { layout } = await this.start(id);
     this.waiting.push(layout.member(id));

@@ -41,7 +41,6 @@ export type VotingFlaw =
 
 export interface VotingOptions {
   readonly flaw?: VotingFlaw;
-  /** Whether operators run recoveries. */
   readonly recovers?: boolean;
 }
 
@@ -121,7 +120,6 @@ export class VotingCluster {
     this.#members = ids.map((id) => this.#start({ id, disk: this.#newDisk() }));
   }
 
-  /** The number of decided maps. */
   get decided(): number {
     return this.#decided.size;
   }

@@ -67,7 +67,6 @@ export class PageExamples {
     rmSync(this.#data, { recursive: true, force: true });
   }
 
-  /** Runs a shell command and returns its output. */
   async #say(command: string): Promise<string> {
     const from = this.#shell.lines.length;
     const mark = `end-of-command-${++this.#marks}`;

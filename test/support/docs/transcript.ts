@@ -7,7 +7,6 @@
  * actual output, and later commands use the bound value.
  */
 
-/** One command and its expected output. */
 export interface TranscriptStep {
   readonly prompt: 'shell' | 'cluster';
   readonly command: string;

@@ -18,7 +18,6 @@ export class ControlledEngine implements StorageEngine {
   readonly #engine: StorageEngine = openMemoryEngine();
   #held: PromiseWithResolvers<void> | undefined;
 
-  /** Blocks writes until `release` is called. */
   hold(): void {
     this.#held ??= Promise.withResolvers<void>();
   }
@@ -28,7 +27,6 @@ export class ControlledEngine implements StorageEngine {
     this.#held = undefined;
   }
 
-  /** Rewrites the stored values in `range` with `change`. */
   async replace(
     range: KeyRange,
     change: (value: Uint8Array, key: Uint8Array) => Uint8Array,

@@ -1,7 +1,4 @@
-/**
- * Membership changes without other nodes, served on a real client port. Plans and layouts are real, and the test advances the
- * phases.
- */
+/** Membership changes without other nodes. Plans, layouts and the client port are real, and the test advances the phases. */
 
 import { clusterService } from '../../../src/api/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
@@ -65,7 +62,6 @@ export class FakeAdministration implements Administration {
   waitsFor: readonly string[] = [];
   progress: ReadonlyMap<string, ChangeProgress> = new Map();
   lost: readonly NodeId[] = [];
-  /** Members that don't respond. */
   silent: readonly NodeId[] = [];
   #waiting: readonly MapMember[];
   readonly #plans = new Map<string, Arrangement>();
@@ -188,7 +184,6 @@ export class FakeAdministration implements Administration {
     return this.decide(change.map.present, change.map.change);
   }
 
-  /** Installs a new map with these members and this change. */
   decide(present: Arrangement, change: LayoutChange | undefined): DecidedMap {
     const map: ClusterMap = { ...this.layout.map, number: this.layout.version + 1, present, change };
     this.layout.adopt(map);

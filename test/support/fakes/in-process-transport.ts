@@ -240,9 +240,7 @@ export class InProcessTransport implements ClientTransport {
     return codec.decode(codec.encode(message).finish());
   }
 
-  /**
-   * Simulates a round trip with latency and loss in each direction. `arrived` runs its task when that part of the response arrives.
-   */
+  /** Simulates a round trip with latency and loss. `arrived` runs its task when that part of the response arrives. */
   #call<A>(
     { timeoutMs }: CallOptions,
     serve: (arrived: (task: () => void) => void) => Promise<A>,

@@ -2,10 +2,7 @@ import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { FakeEnv } from './fake-env.ts';
 
-/**
- * Returns an environment for real connections, without jitter, in which timers of one second or more fire only when the test
- * advances `late`.
- */
+/** Returns a real environment without jitter, whose timers of one second or more fire only when the test advances `late`. */
 export function withLateTimers(): { readonly env: Env; readonly late: FakeEnv } {
   const env = systemEnv();
   const late = new FakeEnv();

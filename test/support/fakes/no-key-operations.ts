@@ -1,5 +1,3 @@
-/** A stub for tests without linearizable buckets. */
-
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 
 export const noKeyOperations: KeyOperations = {

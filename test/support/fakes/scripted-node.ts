@@ -62,7 +62,6 @@ export function versionOf(text: string, dot: { replica: number; counter: number 
   });
 }
 
-/** A get response with one version. */
 export const found = (text: string): Partial<GetResponse> => ({
   state: GetResponse_State.STATE_FOUND,
   versions: [versionOf(text, { replica: 255, counter: 1 })],
@@ -81,7 +80,6 @@ export const raced = (): Partial<GetResponse> => ({
 
 type Failure = (context: { trailer: Metadata }) => never;
 
-/** Builds a failure in the format that a node sends. */
 export function failureOf(code: Code, message: string, detail: Partial<ErrorDetail>): Failure {
   return ({ trailer }) => {
     const packed = {
@@ -137,7 +135,6 @@ class ScriptedNode {
   } = usualResponses;
   /** If set, get and put hang until the call is canceled or its deadline passes. */
   hangs = false;
-  /** If set, reads and writes fail with this error. */
   failure: Failure | undefined;
 
   reset(): void {

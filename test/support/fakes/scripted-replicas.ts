@@ -11,7 +11,6 @@ import type { WatchDependencies } from '../../../src/watch/watcher.ts';
 import type { FakeEnv } from './fake-env.ts';
 
 export interface ReplicasScript {
-  /** The replicas of each partition. */
   readonly homes: readonly (readonly string[])[];
   /** Returns `undefined` if the replica has nothing to report yet. Logs start and sync automatically. */
   readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
@@ -62,7 +61,6 @@ export function scriptedReplicas(
   };
 }
 
-/** Advances time until the condition is true. */
 export async function passUntil(env: FakeEnv, condition: () => boolean): Promise<void> {
   for (let steps = 0; !condition(); steps++) {
     if (steps === 1_000) throw new Error('the condition never became true');

@@ -27,7 +27,6 @@ export class SeededRandom {
     return least + this.below(most - least + 1);
   }
 
-  /** Returns true `percent` percent of the time. */
   percent(percent: number): boolean {
     return this.below(100) < percent;
   }

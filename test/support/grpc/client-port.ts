@@ -65,7 +65,6 @@ export interface ClientPortOptions extends Partial<ServerOptions> {
   /** Enables linearizable buckets. */
   readonly keyOperations?: KeyOperations;
   readonly audit?: OperationDependencies['audit'];
-  /** Services to serve in addition to the default ones. */
   readonly services?: readonly Service[];
   /** Defaults to the real environment. */
   readonly env?: Env;
@@ -303,7 +302,6 @@ export function clientsOf(
   };
 }
 
-/** A failure as the client sees it. */
 export interface ClientFailure {
   readonly code: number;
   readonly details: string;

@@ -30,7 +30,6 @@ export class ConnectionServer {
   port = 0;
   /** The receive budget that all streams share beyond their initial windows. */
   uploadBytes = 0;
-  /** The offset added to the connections' clock. */
   clockAheadMs = 0;
   readonly #env: Env = this.#laterEnv();
   #server: Server | undefined;

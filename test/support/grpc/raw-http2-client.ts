@@ -57,17 +57,14 @@ export class RawHttp2Client {
     );
   }
 
-  /** Returns the body received so far on a stream. */
   body(streamId: number): Buffer {
     return Buffer.concat(this.of(frameTypes.data, streamId).map(({ payload }) => payload));
   }
 
-  /** Returns the stream's RST_STREAM code, if any. */
   resetCode(streamId: number): number | undefined {
     return this.of(frameTypes.reset, streamId)[0]?.payload.readUInt32BE(0);
   }
 
-  /** The codes of the server's GOAWAY frames. */
   get goawayCodes(): number[] {
     return this.of(frameTypes.goaway).map(({ payload }) => payload.readUInt32BE(4));
   }

@@ -42,7 +42,6 @@ export function headerBlock(fields: readonly (readonly [string, string])[]): Buf
   return Buffer.concat(parts);
 }
 
-/** Encodes the headers of a gRPC call. */
 export function callHeaders(path: string, more: readonly (readonly [string, string])[] = []): Buffer {
   return headerBlock([
     [':method', 'POST'],

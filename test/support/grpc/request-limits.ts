@@ -1,5 +1,3 @@
-/** A node's default request limits. */
-
 import type { LimitConfig } from '../../../src/config/config.ts';
 
 export const requestLimits: Pick<

@@ -68,7 +68,6 @@ export interface ComparableOptions {
   readonly isAged?: (recordKey: Uint8Array) => boolean;
 }
 
-/** The calls that anti-entropy makes. */
 type ComparedCalls = Omit<PeerCallHandlers, 'forwarded' | 'keepHint'>;
 
 let replicas = 0;
@@ -247,7 +246,6 @@ export class ComparableReplica {
     return outcome.bytes;
   }
 
-  /** Merges a record from another replica. */
   async receive(key: string, record: Uint8Array, bucket = 'default'): Promise<void> {
     await this.records.merge(keyOf(key, bucket), record, { sync: false, restoreCorrupt: false });
   }
@@ -264,7 +262,6 @@ export class ComparableReplica {
     return all;
   }
 
-  /** Returns the dependencies for an exchange between this node and `others`. */
   comparing(...others: readonly ComparableReplica[]): ExchangeRunDependencies {
     const mapNumber = (): number => this.mapNumber;
     return {

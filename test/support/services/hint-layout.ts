@@ -8,7 +8,7 @@ import type { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import { createLogger, type Logger } from '../../../src/observe/log.ts';
 import type { Metrics } from '../../../src/observe/metrics.ts';
 
-/** What the layout reports. A test may change these at any time. */
+/** The values that the layout reports. A test may change them at any time. */
 export interface HintLayoutState {
   readonly members?: readonly string[];
   readonly bucket?: Bucket;

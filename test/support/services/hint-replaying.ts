@@ -51,7 +51,6 @@ export interface Replaying {
   readonly countedDropped: string[];
   /** The bytes of background budget granted for each hint. */
   readonly granted: number[];
-  /** The map version sent with each hint. */
   readonly mapNumbers: number[];
   readonly errors: unknown[];
   /** Advances time by one replay interval and waits until nothing is in flight. */

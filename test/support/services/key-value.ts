@@ -1,5 +1,3 @@
-/** Fixtures for tests of key-value operations. */
-
 import { BlindWrite } from '../../../src/gen/kindred/v1/types.ts';
 
 export const key: { key: Buffer } = { key: Buffer.from('k') };

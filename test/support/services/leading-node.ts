@@ -22,7 +22,6 @@ import { testBucket } from '../grpc/client-port.ts';
 type Response = (query: AskedOwner['query']) => AskedResponse | undefined;
 
 export interface LeadingNodeOptions {
-  /** The responses of the other two acceptors. */
   readonly others: Response;
   /** Schedules the other acceptors' responses. By default, they arrive immediately. */
   readonly deliver?: (response: () => void) => void;
@@ -30,7 +29,6 @@ export interface LeadingNodeOptions {
   readonly own?: Response;
   readonly isUp?: (node: NodeId) => boolean;
   readonly isDiskBehind?: () => boolean;
-  /** False if the cluster map has no voters yet. */
   readonly hasVoters?: boolean;
   /** See `ClusterMap`. */
   readonly roundsFrom?: () => number;

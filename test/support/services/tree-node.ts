@@ -48,7 +48,6 @@ const layout: Layout = {
 const placements = new Map([2, 3].map((n) => [n, new Placement(layout, n, hash64)]));
 const placementFor = (replication: number): Placement => placements.get(replication) as Placement;
 
-/** The part of a cluster map that the trees need. */
 export interface TreeLayout {
   readonly buckets: Map<string, OwnerClass>;
   heldPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
@@ -233,7 +232,6 @@ export class TreeNode {
   }
 }
 
-/** A record's place, including the bucket's replication factor. */
 export interface BucketPlace extends RecordPlace {
   readonly bucket: { readonly replication: number };
 }
@@ -246,7 +244,6 @@ export function placeOf(key: number): BucketPlace {
   return { recordKey, partition: partitionOf(hash64(recordKey), partitions), bucket };
 }
 
-/** Returns true if this node is a replica of the key. */
 export function isReplicaOf(place: BucketPlace): boolean {
   return placementFor(place.bucket.replication).isReplica(place.partition, self);
 }

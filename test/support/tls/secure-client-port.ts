@@ -18,10 +18,7 @@ export interface SecureClientPort extends ClientPort {
   readonly log: readonly string[];
 }
 
-/**
- * Starts a port that requires TLS but no client certificate, unless `rules` overrides that. It presents `own` or a valid
- * certificate.
- */
+/** Starts a port that by default requires TLS but no client certificate. It presents `own` or a valid certificate. */
 export async function startSecureClientPort(
   authority: TestAuthority,
   rules: Partial<GateOptions> = {},

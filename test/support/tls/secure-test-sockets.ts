@@ -1,5 +1,3 @@
-/** TLS sockets between test nodes. */
-
 import { impostorProblem } from '../../../src/core/tls/node-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { silentLogger } from '../../../src/observe/log.ts';

@@ -29,7 +29,6 @@ export class TestAuthority {
     return new TestAuthority(await createAuthority(cluster, validity(-1000, 1000)), cluster);
   }
 
-  /** The CA certificate. */
   get certificate(): string {
     return this.#pair.certificate;
   }

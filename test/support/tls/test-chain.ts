@@ -62,7 +62,7 @@ export async function chainCertificate(
   };
 }
 
-/** The same PEM text as editors, shells and copying from YAML leave it. */
+/** Variants of the same PEM text, as saved by editors and shells or copied from YAML. */
 export const pemVariants: readonly (readonly [name: string, save: (pem: string) => Buffer])[] = [
   ['UTF-16 with CRLF', (pem) => Buffer.from(`\ufeff${pem.replaceAll('\n', '\r\n')}`, 'utf16le')],
   ['indented', (pem) => Buffer.from(pem.replace(/^/gm, '    '))],
