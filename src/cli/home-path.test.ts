@@ -13,11 +13,11 @@ afterEach(() => {
 });
 
 test('expands ~ only at the start of a path', () => {
-  const replica = (): string => '/home/ann';
-  expect(expandHome('~', replica)).toBe('/home/ann');
-  expect(expandHome('~/kindred', replica)).toBe('/home/ann/kindred');
+  const home = (): string => '/home/ann';
+  expect(expandHome('~', home)).toBe('/home/ann');
+  expect(expandHome('~/kindred', home)).toBe('/home/ann/kindred');
   for (const path of ['/data/~', './~/kindred', '~$letter.docx', 'a~'])
-    expect(expandHome(path, replica)).toBe(path);
+    expect(expandHome(path, home)).toBe(path);
 });
 
 test('expands ~ in every source of storage.path', () => {

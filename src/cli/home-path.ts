@@ -5,8 +5,8 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import type { ResolvePath } from '../config/parse-config.ts';
 
-export function expandHome(path: string, replica: () => string = homedir): string {
-  return path === '~' || path.startsWith('~/') ? join(replica(), path.slice(1)) : path;
+export function expandHome(path: string, home: () => string = homedir): string {
+  return path === '~' || path.startsWith('~/') ? join(home(), path.slice(1)) : path;
 }
 
 /**

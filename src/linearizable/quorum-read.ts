@@ -58,7 +58,7 @@ export function readQuorum(
       const newest = newestOf(groups, shown);
       const found = stateOf(newest, shown);
       const isEnough =
-        newest.isLinearizable || (seenRevision !== undefined && (found?.revision ?? 0) >= seenRevision);
+        newest.isCommitted || (seenRevision !== undefined && (found?.revision ?? 0) >= seenRevision);
       resolve(found && isEnough ? { state: found, acked: count } : undefined);
     };
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {

@@ -15,7 +15,7 @@ function reason(failure: EngineError | undefined, ...down: readonly string[]): s
 
 test('readiness reports a rolled-back store instead of blaming the disk', () => {
   expect(reason(new EngineError('set-back', 'the data store of n1 opened 4 s behind'))).toBe(
-    'this store may not go on: the data store of n1 opened 4 s behind',
+    'this store cannot continue: the data store of n1 opened 4 s behind',
   );
   expect(reason(new EngineError('io-error', 'fsync failed'))).toBe('the disk failed: fsync failed');
   expect(reason(new EngineError('closed', 'it is'))).toBe('the store is closed: it is');

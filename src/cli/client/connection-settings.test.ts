@@ -87,11 +87,11 @@ test('reads named clusters from the clusters file', async () => {
   const write = (content: unknown): void => writeFileSync(path, JSON.stringify(content));
   const own = { shop: { ...clusters.shop, ca: '../ca.crt', cert: '../tls.crt', key: '../tls.key' } };
   write({ clusters: own });
-  const replica = { XDG_CONFIG_HOME: folder };
+  const home = { XDG_CONFIG_HOME: folder };
   // The environment points to a different endpoint.
   const elsewhere = (args: string[], environment: Record<string, string> = {}): Promise<CommandResult> =>
     runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], {
-      environment: { ...replica, ...environment },
+      environment: { ...home, ...environment },
     });
   expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({ code: 0, err: '' });
   expect(await elsewhere([], { KINDRED_CLUSTER: 'shop', KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });

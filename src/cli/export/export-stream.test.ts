@@ -87,7 +87,7 @@ test('does not send a token to another machine in plaintext', async () => {
   const elsewhere = address.replace('127.0.0.1', '0.0.0.0');
   const rejected = {
     code: 'UNAUTHENTICATED',
-    message: expect.stringContaining(`others could read the token on its way to ${elsewhere}`),
+    message: expect.stringContaining(`cannot send the token to ${elsewhere}`),
   };
   const first = (endpoint: string): Promise<unknown> => exported(endpoint, { token: 'secret' }).next();
   await expect(first(elsewhere)).rejects.toMatchObject(rejected);

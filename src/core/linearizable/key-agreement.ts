@@ -77,7 +77,7 @@ export interface NewestState {
   readonly stamp: number;
   readonly floor: number;
   /** True if a majority holds the record with version number `stamp`. That record is committed, so any node may return it. */
-  readonly isLinearizable: boolean;
+  readonly isCommitted: boolean;
 }
 
 export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): NewestState {
@@ -85,7 +85,7 @@ export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): New
   for (const state of shown) if (state.stamp > stamp) stamp = state.stamp;
   const holds = (owner: number): boolean =>
     shown.some((state) => state.owner === owner && state.stamp === stamp);
-  return { stamp, floor: floorOf(shown), isLinearizable: isMajority(groups, holds) };
+  return { stamp, floor: floorOf(shown), isCommitted: isMajority(groups, holds) };
 }
 
 /** Returns the state with this version number, or `undefined` if no response includes the full record. */
@@ -112,7 +112,7 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Linear
   const newest = newestOf(groups, shown);
   key.latest = stateOf(newest, shown);
   // A key without a record is in its initial state, which doesn't need to be stored.
-  if (newest.isLinearizable || newest.stamp === 0) key.agreed = newest.stamp;
+  if (newest.isCommitted || newest.stamp === 0) key.agreed = newest.stamp;
   return key.latest;
 }
 

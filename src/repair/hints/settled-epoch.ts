@@ -1,4 +1,4 @@
-/** Finds the epoch up to which none of this store's writes remains in its hints. See core/layout/settled-stores.ts. */
+/** Finds the epoch up to which none of this store's writes remains in its hints. See core/cluster-map/settled-stores.ts. */
 
 import type { Actor } from '../../core/causality/clocks.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
