@@ -229,7 +229,7 @@ measuring('matrix', 'measure combinations of value size, level, durability and k
   );
 
 measuring('scan', 'compare scans with direct engine iteration, and measure gets during a scan (2 minutes)')
-  .option('number of keys to load first', 'that are there', count(50_000_000), 200_000)
+  .option('--keys <count>', 'number of keys to load first', count(50_000_000), 200_000)
   .action((flags: CommonFlags & { keys: number }) =>
     withSession(flags, (session) =>
       runScan(session, { ...timesOf(flags, { seconds: 3, warmUpMs: 500, rounds: 5 }), keys: flags.keys }),
@@ -307,7 +307,7 @@ function measuring(name: string, description: string, options: { isDefault?: boo
   return common(program.command(name, options).description(description))
     .option('--quick', 'run one round with short windows, for a rough result')
     .option('--rounds <count>', 'number of interleaved rounds to take the median of', count(100))
-    .option('length of each measurement window', 'length of a window', seconds);
+    .option('--seconds <number>', 'length of each measurement window', seconds);
 }
 
 function common(command: Command): Command {

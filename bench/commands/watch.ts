@@ -151,7 +151,7 @@ const allKeys: WatchRequest['target'] = {
 };
 const oneKey: WatchRequest['target'] = {
   $case: 'key',
-  value: { bucket, key: Buffer.from('nobody writes it') },
+  value: { bucket, key: Buffer.from('never written') },
 };
 
 function clientOf({ endpoints }: Cluster, node: number): Client {

@@ -29,7 +29,7 @@ const fsync = { name: 'fsync', fromMs: 0, untilMs: 90 };
 const call = { name: 'n2', fromMs: 5, untilMs: 95 };
 
 test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms: number]>([
-  ['no long event', put, nodes({}), 'many short turns: other frames before it', 100],
+  ['no long event', put, nodes({}), 'queued behind other frames, over many short event-loop iterations', 100],
   [
     'the client sent it late',
     { ...put, sentMs: 60 },
@@ -42,7 +42,7 @@ test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms:
     'stalls before and after the request',
     get,
     nodes({ stalls: [stall('a', -50, 5), stall('b', 99, 300)] }),
-    'many short turns: other frames before it',
+    'queued behind other frames, over many short event-loop iterations',
     94,
   ],
   ['a write waited for the disk', put, nodes({ commits: [fsync] }), 'fsync', 90],
@@ -50,7 +50,7 @@ test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms:
     'the disk does not delay a read',
     get,
     nodes({ commits: [fsync] }),
-    'many short turns: other frames before it',
+    'queued behind other frames, over many short event-loop iterations',
     100,
   ],
   [
@@ -72,7 +72,7 @@ test.each<[what: string, SlowRequest, readonly NodeHistory[], cause: string, ms:
     'a stall on an uninvolved peer',
     get,
     nodes({}, { stalls: [collection] }),
-    'many short turns: other frames before it',
+    'queued behind other frames, over many short event-loop iterations',
     100,
   ],
   ['other processes used all cores', get, nodes({ stalls: [stall('work', 0, 80, 20)] }), noCoreCause, 60],

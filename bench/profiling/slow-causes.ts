@@ -56,7 +56,7 @@ export interface CauseShare {
 const clientCause = 'the load generator, or all its connections were busy';
 /** Caused by the machine, not by the node. */
 export const noCoreCause = 'no core was free for the node';
-const shortTurnsCause = 'many short turns: other frames before it';
+const shortTurnsCause = 'queued behind other frames, over many short event-loop iterations';
 
 /** Returns the main cause of a request's delay and its duration. `except` names a cause to ignore. */
 export function causeOf(

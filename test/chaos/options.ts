@@ -22,22 +22,22 @@ export type ParsedChaosOptions =
   | { readonly kind: 'clean-up' }
   | { readonly kind: 'wrong'; readonly problem: string };
 
-export const CHAOS_HELP = `npm run chaos -- [options]     all kinds of fault: about 45 minutes
+export const CHAOS_HELP = `npm run chaos -- [options]     inject every kind of fault (about 45 minutes)
 
-Two idle cores and 2 GB of memory suffice.
+Requires two idle cores and 2 GB of memory.
 
-  --kind NAME       only this kind; may be repeated (default: all)
-  --rounds N        so often each (3)
-  --seconds S       how long a fault lasts (30)
-  --engine KIND     lsm or btree (faults of disks run with both, others with lsm)
-  --nodes N         3 to 9 (5)
-  --seed N          of everything that is drawn (1); what the operating system does is not
-  --network KIND    namespaces or proxies (namespaces where this machine allows them)
-  --list            the kinds, and which of them this machine can do
-  --json            the result as JSON on standard output, the progress on standard error
-  --clean-up        removes what runs left behind that were killed, and ends
+  --kind NAME       run only this kind of fault; may be repeated (default: all)
+  --rounds N        rounds per fault (default: 3)
+  --seconds S       duration of each fault (default: 30)
+  --engine KIND     lsm or btree (default: both for disk faults, lsm for the rest)
+  --nodes N         cluster size, from 3 to 9 (default: 5)
+  --seed N          random seed (default: 1); runs still depend on operating system timing
+  --network KIND    namespaces or proxies (default: namespaces if available)
+  --list            list the kinds of faults and whether this machine supports them
+  --json            print the results as JSON to stdout, and progress to stderr
+  --clean-up        clean up after runs that were killed, then exit
 
-Exit code 0: every promise was kept. 1: one was broken, or a run failed. 2: the command line is wrong. 130: stopped.
+Exit codes: 0 if all guarantees held, 1 for a violation or a failed run, 2 for a usage error, 130 if interrupted.
 `;
 
 export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
@@ -83,7 +83,7 @@ export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
 function kindNamed(name: string): FaultKind {
   const kind = FAULT_KINDS.find((known) => known.name === name);
   if (kind === undefined) {
-    throw new Error(`--kind ${name}: must be one of ${FAULT_KINDS.map((known) => known.name).join(', ')}`);
+    throw new Error(`--kind ${name}: there is ${FAULT_KINDS.map((known) => known.name).join(', ')}`);
   }
   return kind;
 }

@@ -199,7 +199,7 @@ async function watched(
     const nowMs = epochMs();
     for (const { id, progress } of status?.members ?? [])
       records.set(id, Math.max(records.get(id) ?? 0, progress?.records ?? 0));
-    const waits = `map ${status?.mapNumber} waits for ${status?.waitsFor.join('; ')}`;
+    const waits = `map ${status?.mapNumber} is waiting for ${status?.waitsFor.join('; ')}`;
     if (status !== undefined && status.waitsFor.length > 0 && waits !== told) say(waits);
     told = waits;
     if (status?.change?.step === ChangeStep.CHANGE_STEP_BOTH) bothMs += nowMs - lookedMs;

@@ -111,7 +111,7 @@ class FencedResource {
         this.#say(`a client is retrying: ${message.why}`);
     }
     // It is harmless to lose a message to a client that was just killed.
-    child.send('go on', () => {});
+    child.send('continue', () => {});
   }
 
   #taken(child: ChildProcess, token: number): void {

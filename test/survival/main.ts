@@ -53,19 +53,19 @@ const campaigns: readonly Campaign[] = [
 
 const usualNodes = 5;
 
-const help = `npm run survive -- [NAME...] [options]     one campaign, several, or all of them
+const help = `npm run survive -- [NAME...] [options]     run the named campaigns (default: all)
 
 ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).join('\n')}
 
-  --seconds S    how long the fault lasts (--minutes M likewise)
-  --keys N       how many keys
-  --rounds N     how often
-  --increments N how many increments (count)
-  --clients N    how many clients (count, exact, linearizable, lock)
-  --from VERSION the release to upgrade from: ${releases.join(' or ')} (upgrade: each of them; grow --upgrade: the newest)
-  --nodes N      3 to 9 (5; grow begins with 3)
-  --engine KIND  lsm or btree (lsm)
-  --seed N       of what is drawn (1)
+  --seconds S    duration of the fault (or use --minutes M)
+  --keys N       number of keys
+  --rounds N     number of rounds
+  --increments N number of increments (count)
+  --clients N    number of clients (count, exact, linearizable, lock)
+  --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
+  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow)
+  --engine KIND  lsm or btree (default: lsm)
+  --seed N       random seed (default: 1)
 `;
 
 const code = await main();
@@ -146,7 +146,7 @@ function choose(args: readonly string[]) {
     const name = `${positional}${variant}`;
     const campaign = campaigns.find((known) => known.name === name);
     if (campaign === undefined)
-      throw new Error(`unknown campaign ${name}; choose from ${campaigns.map((known) => known.name).join(', ')}`);
+      throw new Error(`${name}: there is ${campaigns.map((known) => known.name).join(', ')}`);
     return campaign;
   });
   const seconds =
