@@ -7,10 +7,10 @@ import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { createChannel, createClient } from 'nice-grpc';
 import { PlacementTable } from '../../clients/typescript/src/routing.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import { frameMessage, prefixBytes } from '../../src/grpc/framing.ts';
 import { Http2Connection } from './http2-connection.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';
-import { grpcFrame } from './requests.ts';
 import { openUnaryWorker } from './unary-worker.ts';
 import type { Worker } from './worker.ts';
 
@@ -77,10 +77,10 @@ async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string
       ['content-type', 'application/grpc'],
       ['te', 'trailers'],
     ] as const;
-    connection.start(fields, Buffer.from(grpcFrame(new Uint8Array(0))), true, {
+    connection.start(fields, frameMessage(new Uint8Array(0)), true, {
       data: (chunk) => chunks.push(chunk),
       end: (failure) =>
-        failure === undefined ? resolve(Buffer.concat(chunks).subarray(5)) : reject(new Error(failure)),
+        failure === undefined ? resolve(Buffer.concat(chunks).subarray(prefixBytes)) : reject(new Error(failure)),
     });
   });
   connection.close();

@@ -4,6 +4,7 @@
  */
 
 import { ItemStatus } from '../../src/gen/kindred/v1/types.ts';
+import { prefixBytes } from '../../src/grpc/framing.ts';
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection } from './http2-connection.ts';
 import type { LoadJob } from './load-job.ts';
@@ -30,7 +31,6 @@ const contextTag = (3 << 3) | 2;
 const resultsTag = (1 << 3) | 2;
 const statusTag = (2 << 3) | 2;
 
-const prefixBytes = 5;
 const operationsPerMessageMax = 1_000;
 const messageBytesMax = 256 * 1024;
 /** Only an upper bound. The generator controls the actual concurrency. */

@@ -123,13 +123,3 @@ export function etcdTxnOperation(request: UnaryRequest): UnaryRequest {
   writer.join();
   return { path: '/etcdserverpb.KV/Txn', message: writer.finish() };
 }
-
-const framePrefixBytes = 5;
-
-/** The message as gRPC sends it: one byte for "not compressed", four for the length. */
-export function grpcFrame(message: Uint8Array): Uint8Array {
-  const frame = Buffer.alloc(framePrefixBytes + message.length);
-  frame.writeUInt32BE(message.length, 1);
-  frame.set(message, framePrefixBytes);
-  return frame;
-}

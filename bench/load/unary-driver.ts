@@ -10,9 +10,10 @@ import { execFile } from 'node:child_process';
 import { open, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { frameMessage, prefixBytes } from '../../src/grpc/framing.ts';
 import { epochMs, Recorder, type Samples, type Window } from '../measurement.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
-import { grpcFrame, type UnaryRequest } from './requests.ts';
+import type { UnaryRequest } from './requests.ts';
 
 export interface Worker {
   readonly endpoint: string;
@@ -68,7 +69,7 @@ async function runWorker(
   const { window, streams } = load;
   const bodyPath = `${path}.body`;
   const logPath = `${path}.log`;
-  await writeFile(bodyPath, grpcFrame(worker.request.message));
+  await writeFile(bodyPath, frameMessage(worker.request.message));
   const nowMs = epochMs();
   const h2load = run('h2load', [
     ...['--clients=1', '--threads=1', `--max-concurrent-streams=${streams}`],
@@ -103,7 +104,7 @@ function checkResponses(output: string, worker: Worker): void {
   if (others?.slice(1).some((count) => count !== '0')) {
     throw new Error(`h2load received responses other than HTTP 200 from ${where}:\n${output}`);
   }
-  const frameBytes = worker.responseBytes + 5;
+  const frameBytes = worker.responseBytes + prefixBytes;
   if (bytes < succeeded * frameBytes * responseShareMin) {
     throw new BusyError(
       `h2load received ${succeeded} responses from ${where} totaling ${bytes} bytes; a successful response has about ${frameBytes}, so some calls were rejected`,

@@ -1,5 +1,6 @@
 /** A worker that sends unary gRPC calls to Kindred or etcd. */
 
+import { prefixBytes } from '../../src/grpc/framing.ts';
 import type { OperationKind } from '../commands/ycsb.ts';
 import { noOpPath } from '../targets/no-op.ts';
 import type { HeaderFields } from './hpack-static.ts';
@@ -10,7 +11,6 @@ import { etcdTxnOperation, type UnaryRequest } from './requests.ts';
 import { templatesOf } from './templates.ts';
 import { contextOf, type Done, nothingFound, varintBytes, type Worker, writeVarint } from './worker.ts';
 
-const prefixBytes = 5;
 /** PutRequest.context. */
 const contextTag = (3 << 3) | 2;
 
