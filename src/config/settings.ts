@@ -57,7 +57,7 @@ const list = <Fields extends z.ZodRawShape>(itemsMax: number, fields: Fields) =>
 
 /** The schema of a configuration file. */
 export const settings = z.strictObject({
-  /** These settings identify the cluster and are chosen when you create it. */
+  /** These settings identify the cluster. You choose them when you create the cluster. */
   cluster: section({
     /**
      * The name of the cluster. Nodes reject peers and contexts from a cluster with a different ID. Use 1 to 63 characters from `a-z`, `0-9`
@@ -65,14 +65,14 @@ export const settings = z.strictObject({
      */
     id: id().default('kindred'),
     /**
-     * The replication factor (N). More replicas tolerate [more failures](docs/concepts/consistency.md) and use proportionally more disk
-     * space. `QUORUM` requests succeed with up to floor((N - 1) / 2) replicas down.
+     * The replication factor (N). With more replicas, the cluster tolerates [more failures](docs/concepts/consistency.md) but uses
+     * proportionally more disk space. `QUORUM` requests succeed with up to floor((N - 1) / 2) replicas down.
      * @default 3, or the number of members if there are fewer
      */
     replication: integer(1, 15).optional(),
     /**
-     * The number of partitions (Q) of the hash ring, a power of two from 8 to 65,536. More partitions spread the load more evenly but
-     * enlarge the placement table. Plan for at least 40 per node, such as 16,384 for 100 nodes.
+     * The number of partitions (Q) in the hash ring, a power of two from 8 to 65,536. More partitions spread the load more evenly
+     * but make the placement table larger. Plan for at least 40 partitions per node. For example, use 16,384 for 100 nodes.
      */
     partitions: integer(8, 65_536)
       .refine((count) => (count & (count - 1)) === 0, 'must be a power of two')
@@ -103,8 +103,8 @@ export const settings = z.strictObject({
     /** The HTTP port for `/metrics`, `/healthz` and `/readyz`. */
     http_port: port().default(7600),
     /**
-     * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across zones. Give
-     * nodes on the same machine the same zone, or that machine may hold two replicas of a key.
+     * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across
+     * zones. Put nodes that share a machine in the same zone. Otherwise, that machine may hold two replicas of a key.
      * @default the member's ID
      */
     zone: z
@@ -116,8 +116,9 @@ export const settings = z.strictObject({
   }),
 
   /**
-   * Members of a running cluster that this node contacts in order to [be added](docs/operating/growing.md). A joining node ignores
-   * `buckets`, `cluster` and the other entries of `members`. However, if you set `cluster.id`, it must match the cluster's ID.
+   * The members that this node contacts in order to [join a running cluster](docs/operating/growing.md). A joining node ignores
+   * `buckets`, `cluster` and the other nodes' entries in `members`. However, if you set `cluster.id`, it must match the cluster's
+   * ID.
    * @remarks Each entry is the address of a member of a running cluster.
    */
   join: list(100, {
@@ -130,9 +131,9 @@ export const settings = z.strictObject({
   /**
    * The buckets of a new cluster, at most 1,000.
    * @default only the bucket `default`
-   * @remarks Each entry describes one bucket. The bucket `default` always exists, so list it only to change its settings. Buckets don't
-   * inherit settings from `default`. [Bucket types](docs/concepts/bucket-types.md) and [Consistency](docs/concepts/consistency.md) explain
-   * the choices.
+   * @remarks Each entry describes one bucket. The bucket `default` always exists, so list it only to change its settings. Buckets
+   * don't inherit settings from `default`. For help choosing settings, see [Bucket types](docs/concepts/bucket-types.md) and
+   * [Consistency](docs/concepts/consistency.md).
    */
   buckets: list(1000, {
     /** The name of the bucket. Use 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. */
@@ -150,8 +151,9 @@ export const settings = z.strictObject({
     /** The consistency level of writes that don't specify one. It can be any read level, or `any`. */
     write_level: z.enum(['any', ...readLevels]).default('quorum'),
     /**
-     * What an acknowledged write guarantees. With `sync-quorum`, every replica that counts toward the level has synced it to disk. With
-     * `sync-one`, the coordinating replica has. A `buffered` write survives a process crash but not a machine crash.
+     * How durable a write is once it is acknowledged. With `sync-quorum`, every replica that counts toward the consistency level
+     * has synced the write to disk. With `sync-one`, the coordinating replica has synced it. With `buffered`, the write survives a
+     * process crash but not a machine crash.
      */
     durability: z.enum(['buffered', 'sync-one', 'sync-quorum']).default('sync-quorum'),
     /** Whether fallback nodes count toward a write's consistency level. They count with `sloppy`, but not with `strict`. */
@@ -163,15 +165,17 @@ export const settings = z.strictObject({
     conflict_policy: z.enum(['siblings', 'last-write-wins', 'linearizable']).default('siblings'),
     /** What a write without a context does to an existing value: `overwrite`, `add-sibling` or `reject`. */
     blind_write: z.enum(['overwrite', 'add-sibling', 'reject']).default('overwrite'),
-    /** The number of siblings at which the node starts to count and log the reads and writes of a key. */
+    /**
+     * The warning threshold for siblings. Once a key has this many siblings, the node counts and logs reads and writes of that key.
+     */
     siblings_warn: integer(2, 1000).default(25),
     /**
-     * The maximum number of siblings. Kindred rejects a client write that would exceed it, but never a merge between replicas. It must be
-     * at least `siblings_warn`.
+     * The maximum number of siblings per key. Kindred rejects a client write that would exceed this limit, but never rejects a
+     * merge between replicas. The limit must be at least `siblings_warn`.
      */
     siblings_max: integer(2, 1000).default(100),
     /**
-     * The TTL of puts that don't specify an expiry. Without it, values stay until they are deleted.
+     * The TTL of puts that don't specify an expiration. If you don't set a TTL, values are kept until they are deleted.
      * @default none
      */
     ttl_ms: integer(1, 10 * 365 * dayMs).optional(),
@@ -187,8 +191,8 @@ export const settings = z.strictObject({
      */
     host: host().optional(),
     /**
-     * The HTTP/2 implementation that serves clients. `own` is Kindred's implementation. `node` is the `node:http2` module of Node.js, which
-     * uses several times as much CPU per call. Try `node` if a client has problems with `own`.
+     * The HTTP/2 implementation that serves clients. `own` is Kindred's implementation. `node` is the `node:http2` module from
+     * Node.js, which uses several times as much CPU per call. Try `node` if a client has problems with `own`.
      */
     http2: z.enum(['own', 'node']).default('own'),
   }),
@@ -199,62 +203,63 @@ export const settings = z.strictObject({
    */
   tls: section({
     /**
-     * The file with the node's certificate, followed by any intermediate certificates. Without a certificate, no port uses TLS.
+     * The file that contains the node's certificate, followed by any intermediate certificates. Without a certificate, TLS is
+     * disabled on all ports.
      * @default none
      */
     certificate: text().optional(),
     /**
-     * The file with the certificate's private key.
+     * The file that contains the certificate's private key.
      * @default none
      */
     key: text().optional(),
     /**
-     * The file with the root or intermediate CAs that sign the certificates of nodes and clients. It can hold several CAs, for example
-     * during a rotation.
+     * The file that contains the root or intermediate CAs that sign node and client certificates. The file can contain several CAs,
+     * which is useful during a rotation.
      * @default none
      */
     ca: text().optional(),
     /**
-     * Whether the client port uses TLS: `off`, `optional` or `required`. `optional` also accepts plaintext, which is useful while clients
-     * migrate.
+     * Whether the client port uses TLS: `off`, `optional` or `required`. With `optional`, the port also accepts plaintext, which is
+     * useful while you migrate clients to TLS.
      * @default `required` with a certificate, otherwise `off`
      */
     clients: requirement().optional(),
     /**
-     * Whether clients must present a certificate: `off`, `optional` or `required`. `optional` verifies a certificate if the client presents
-     * one.
+     * Whether clients must present a certificate: `off`, `optional` or `required`. With `optional`, the node verifies a certificate
+     * only if the client presents one.
      */
     client_certificates: requirement().default('off'),
     /**
-     * Whether `/metrics` uses TLS: `off`, `optional` or `required`. It uses the same certificates as the client port. `/healthz` and
-     * `/readyz` stay open to all callers.
+     * Whether `/metrics` uses TLS: `off`, `optional` or `required`. The endpoint uses the same certificates as the client port.
+     * `/healthz` and `/readyz` remain open to all callers.
      * @default the value of `tls.clients`
      */
     metrics: requirement().optional(),
     /**
-     * Whether nodes use mutual TLS with each other. To enable it in a running cluster, move all nodes from `off` through each of these
-     * steps: `optional` accepts TLS but connects in plaintext, `preferred` accepts plaintext but connects with TLS, and `required` allows
-     * only TLS.
+     * Whether nodes use mutual TLS with each other. To enable it in a running cluster, change all nodes from `off` to `optional`,
+     * then to `preferred`, and finally to `required`. With `optional`, a node accepts TLS but connects to its peers in plaintext.
+     * With `preferred`, it accepts plaintext but connects with TLS. With `required`, it allows only TLS.
      * @default `required` with a certificate and `tls.ca`, otherwise `off`
      */
     peers: z.enum(['off', 'optional', 'preferred', 'required']).optional(),
     /**
-     * The URI or DNS name that a node's certificate must contain, such as `{id}.db.example.com`. Kindred replaces `{cluster}` and `{id}`
-     * with the IDs of the cluster and the node. The default matches the certificates from `kindred certs`.
+     * The URI or DNS name that a node's certificate must contain, such as `{id}.db.example.com`. Kindred replaces `{cluster}` and
+     * `{id}` with the IDs of the cluster and the node. The default matches the certificates that `kindred certs` creates.
      */
     node_name: text().includes('{id}').default('kindred://{cluster}/node/{id}'),
-    /** How often the node checks the files for changes. New connections use the new files. */
+    /** How often the node checks the TLS files for changes. New connections use the updated files. */
     reload_ms: integer(10, hourMs).default(10_000),
   }),
 
   /**
-   * These are a node's own settings for [access control](docs/operating/access-control.md). Roles and identities are part of the cluster
-   * map, and you manage them with `kindred access`.
+   * These are the per-node settings for [access control](docs/operating/access-control.md). Roles and identities are stored in the
+   * cluster map instead, and you manage them with `kindred access`.
    */
   access: section({
     /**
-     * Whether callers on the same machine have full access without a token. Use it to recover after you lose the last administrator token.
-     * If a proxy runs on the same machine, all of its clients get full access too.
+     * Whether callers on the same machine have full access without a token. Use this setting to regain access if you lose the last
+     * administrator token. If a proxy runs on the same machine, all of its clients get full access too.
      */
     trust_loopback: z.boolean().default(false),
     /** The settings for JSON Web Tokens (RFC 7519) from an external identity provider. */
@@ -271,7 +276,8 @@ export const settings = z.strictObject({
        */
       audience: text().optional(),
       /**
-       * The file or `https` URL with the provider's keys, as a JWKS or a SPIFFE bundle. The node reloads the keys while it runs.
+       * The file path or `https` URL of the provider's keys, in JWKS or SPIFFE bundle format. The node reloads the keys while it
+       * runs.
        * @default none
        */
       keys: text().optional(),
@@ -283,28 +289,29 @@ export const settings = z.strictObject({
      * @default none
      */
     audit_log: text().optional(),
-    /** Whether the audit log also has a line for every write. */
+    /** Whether the audit log also records every write. */
     audit_writes: z.boolean().default(false),
   }),
 
   /** These settings control where and how the node stores records. */
   storage: section({
     /**
-     * The storage engine, which is fixed for each data directory. `lsm` (LevelDB) is compact and writes small values fast. `btree` (LMDB)
-     * has larger files and suits frequently written values of 10 KiB or more; see [Performance](docs/reference/performance.md). `memory`
-     * loses all data when the process exits.
+     * The storage engine. You can't change the engine of an existing data directory. `lsm` (LevelDB) uses little disk space and
+     * writes small values quickly. `btree` (LMDB) creates larger files and is the better choice if you often write values of 10 KiB
+     * or more (see [Performance](docs/reference/performance.md)). `memory` loses all data when the process exits.
      */
     engine: z.enum(['lsm', 'btree', 'memory']).default('lsm'),
     /**
-     * The data directory, which no other node may use. A node that finds it empty starts as a new store. Kindred expands a leading `~/`,
-     * but not variables such as `$HOME`.
+     * The data directory, which must not be shared with another node. If the directory is empty, the node creates a new store in
+     * it. Kindred expands a leading `~/`, but doesn't expand variables such as `$HOME`.
      * @default `./data/<node>`
      */
     path: text().optional(),
     /**
-     * What the node verifies before it opens the store. `full` checks every checksum and the tree structure at about 300 MB per second, and
-     * the node doesn't start if it finds corruption. `quick` checks only the logs and suits very large stores. With `quick`, corruption
-     * elsewhere shows up later as missing or corrupt records, and it can crash the `btree` engine.
+     * What the node verifies before it opens the store. `full` verifies every checksum and the tree structure, at about 300 MB per
+     * second. If the check finds corruption, the node doesn't start. `quick` verifies only the logs and is intended for very large
+     * stores. With `quick`, corruption outside the logs shows up later as missing or corrupt records, and can crash the `btree`
+     * engine.
      */
     integrity_check: z.enum(['full', 'quick']).default('full'),
     /** The size of the in-memory cache of frequently read records. The default holds about 90,000 small records. 0 disables the cache. */
@@ -314,28 +321,31 @@ export const settings = z.strictObject({
   /** These settings limit how long requests and shutdown can take. */
   timeouts: section({
     /**
-     * The timeout for requests that have no deadline. A longer timeout waits out slow replicas. A shorter one turns brief stalls into
-     * writes with an unknown outcome.
+     * The timeout for requests that have no deadline. A longer timeout gives slow replicas more time to respond. With a shorter
+     * timeout, even a brief stall can leave a write with an unknown outcome.
      */
     request_ms: integer(10, hourMs).default(5000),
     /**
-     * The longest deadline that a client can request. The node shortens longer deadlines to this value. It must be at least
+     * The longest deadline that a client can request. The node shortens longer deadlines to this value. The value must be at least
      * `timeouts.request_ms`.
      */
     request_ms_max: integer(10, hourMs).default(10_000),
     /**
-     * How long before the client's deadline the node gives up, so that its error details still reach the client. The node uses 5% of the
-     * deadline if that is longer. Allow at least one round trip to the farthest client. The margin must be less than half of
-     * `timeouts.request_ms`.
+     * How long before the client's deadline the node gives up on a request, so that the error details still reach the client. If 5%
+     * of the deadline is longer than this margin, the node uses that instead. Allow enough time for at least one round trip to the
+     * farthest client. The margin must be less than half of `timeouts.request_ms`.
      */
     deadline_margin_ms: integer(0, 60_000).default(50),
-    /** How long the node waits for requests in flight after SIGTERM. Give your process manager a longer stop timeout than this. */
+    /**
+     * How long the node waits for in-flight requests to finish after it receives SIGTERM. Set your process manager's stop timeout
+     * to a higher value.
+     */
     drain_ms: integer(0, hourMs).default(10_000),
   }),
 
   /**
-   * These settings limit requests, connections and the load on one node. [Limits](docs/reference/limits.md) describes what happens when a
-   * client exceeds them.
+   * These settings limit requests, connections and the load on one node. See [Limits](docs/reference/limits.md) for what happens
+   * when a client exceeds them.
    */
   limits: section({
     /** The maximum key size. It can't exceed 1,024 bytes, because of a limit in the `btree` engine. */
@@ -343,8 +353,8 @@ export const settings = z.strictObject({
     /** The maximum combined size of a value's content type and metadata. */
     metadata_bytes_max: integer(0, 64 * kib).default(4 * kib),
     /**
-     * The maximum encoded size of a record, including all siblings. It must be at least twice the largest `value_bytes_max` of any bucket,
-     * so that two concurrent writes fit.
+     * The maximum encoded size of a record, including all siblings. It must be at least twice the largest `value_bytes_max` of any
+     * bucket, so that a record can hold two concurrent writes.
      */
     record_bytes_max: integer(kib, 64 * mib).default(8 * mib),
     /** The maximum number of items in a batch. */
@@ -357,40 +367,43 @@ export const settings = z.strictObject({
      */
     message_bytes_max: integer(64 * kib, 128 * mib).default(5 * mib),
     /**
-     * The maximum size of a call's request headers, including the access token. The default fits a token that lists several hundred groups.
+     * The maximum size of a call's request headers, including the access token. The default is large enough for a token that lists
+     * several hundred groups.
      */
     header_bytes_max: integer(kib, 64 * kib).default(32 * kib),
     /**
-     * The maximum number of unfinished TLS handshakes and rejected connections on one port, capped at half of `limits.connections_max`. At
-     * the limit, the node closes the oldest one. Keep in mind that all clients may reconnect at once after a restart.
+     * The maximum combined number of unfinished TLS handshakes and rejected connections on one port, capped at half of
+     * `limits.connections_max`. When the limit is reached, the node closes the oldest of these connections. Keep in mind that all
+     * clients may reconnect at once after a restart.
      */
     handshakes_max: integer(1, 100_000).default(500),
     /** How long a TLS handshake can take, and how long a rejected connection stays open. */
     handshake_ms_max: integer(100, 60_000).default(5000),
     /** The maximum number of concurrent calls on one client connection. */
     streams_per_connection_max: integer(1, 100_000).default(100),
-    /** The maximum number of client connections. The node closes additional connections as they open. */
+    /** The maximum number of client connections. The node closes any additional connections immediately. */
     connections_max: integer(1, 100_000).default(1000),
     /** How long a connection can be idle before the node closes it gracefully. */
     connection_idle_ms: integer(1000, dayMs).default(300_000),
     /**
-     * How old a connection can get before the node closes it gracefully, which lets load balancers redistribute clients. Calls then have 30
-     * seconds to finish, and the node ends long-lived streams after 15 seconds.
+     * The maximum age of a connection. The node closes older connections gracefully, which lets load balancers redistribute
+     * clients. Calls in progress have 30 seconds to finish, and the node ends long-lived streams after 15 seconds.
      */
     connection_age_ms: integer(1000, dayMs).default(3_600_000),
     /**
-     * The maximum number of requests in flight. The node rejects additional requests with `RESOURCE_EXHAUSTED`. To size it, multiply your
-     * throughput by your highest normal latency.
+     * The maximum number of requests in flight. The node rejects additional requests with `RESOURCE_EXHAUSTED`. To choose a value,
+     * multiply your throughput by the highest latency that you see in normal operation.
      */
     requests_in_flight_max: integer(1, 1_000_000).default(4096),
     /**
-     * How long a request can wait in the queue of an overloaded node before it is rejected with `RESOURCE_EXHAUSTED`. A lower value gives
-     * faster responses under overload and rejects more requests. Bursts of up to 100 ms are never rejected.
+     * How long a request can wait in an overloaded node's queue before it is rejected with `RESOURCE_EXHAUSTED`. With a lower
+     * value, an overloaded node responds faster but rejects more requests. This limit doesn't apply to bursts that last 100 ms or
+     * less.
      */
     queue_ms_max: integer(1, 60_000).default(100),
     /**
-     * The maximum total size of the requests in flight. A quarter of the process's memory is a good value. It must be at least
-     * `limits.message_bytes_max`.
+     * The maximum total size of the requests in flight. A quarter of the process's memory is a good starting point. The value must
+     * be at least `limits.message_bytes_max`.
      */
     bytes_in_flight_max: integer(mib, 64 * gib).default(256 * mib),
     /** The maximum number of operations in flight on one `Pipeline` stream. At the limit, the node stops reading from the stream. */
@@ -409,20 +422,20 @@ export const settings = z.strictObject({
   /** These settings control the connections between nodes. */
   peers: section({
     /**
-     * The maximum amount of data queued for one peer. When the queue is full, sends fail immediately. It must be at least
-     * `peers.frame_bytes_max`.
+     * The maximum amount of data queued for one peer. When the queue is full, new messages to that peer fail immediately. The value
+     * must be at least `peers.frame_bytes_max`.
      */
     queue_bytes_max: integer(mib, 4 * gib).default(64 * mib),
     /**
-     * The maximum size of a frame between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because replicas never
-     * reject the merge of concurrent writes.
+     * The maximum size of a frame sent between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because
+     * merging concurrent writes can push a record past its size limit.
      */
     frame_bytes_max: integer(mib, 256 * mib).default(40 * mib),
     /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */
     reconnect_ms: integer(1, 60_000).default(100),
     /**
-     * The maximum delay between reconnection attempts. A peer that has recovered may wait this long for a connection. It must be at least
-     * `peers.reconnect_ms`.
+     * The maximum delay between reconnection attempts. After a peer recovers, the node may take this long to reconnect to it. The
+     * value must be at least `peers.reconnect_ms`.
      */
     reconnect_ms_max: integer(1, hourMs).default(5000),
   }),
@@ -436,23 +449,23 @@ export const settings = z.strictObject({
   /** The [failure detector](docs/internals/failure-detection.md) computes a suspicion level, phi, that rises while a peer is silent. */
   failure_detector: section({
     /**
-     * The phi at which a peer becomes suspect, so that reads prefer other replicas. A phi of 5 means that only one heartbeat in 100,000 is
-     * this late.
+     * The phi value at which a peer becomes suspect. Reads prefer replicas that are not suspect. A phi of 5 means that only one
+     * heartbeat in 100,000 arrives this late.
      */
     suspect_phi: z.number().min(1).max(100).default(5),
     /**
-     * The phi at which a peer is declared failed, unless an indirect probe reaches it. A higher value causes fewer false alarms but detects
-     * failures later. It must be at least `failure_detector.suspect_phi`.
+     * The phi value at which a peer is declared failed, unless an indirect probe reaches it. A higher value causes fewer false
+     * alarms but delays the detection of real failures. The value must be at least `failure_detector.suspect_phi`.
      */
     failed_phi: z.number().min(1).max(100).default(8),
     /**
-     * How much extra silence the detector tolerates, to allow for process pauses, load and packet loss. A silent peer becomes suspect after
-     * about this time plus 900 ms. It must be at least `heartbeat.interval_ms`.
+     * How much extra silence the detector tolerates, to allow for process pauses, load and packet loss. A silent peer becomes
+     * suspect about 900 ms after this time has elapsed. The value must be at least `heartbeat.interval_ms`.
      */
     acceptable_pause_ms: integer(10, hourMs).default(2000),
     /**
-     * The minimum standard deviation that the detector assumes for heartbeat intervals. With a lower value, a brief delay can make a very
-     * regular peer suspect.
+     * The minimum standard deviation that the detector assumes for heartbeat intervals. With a lower value, a peer whose heartbeats
+     * are usually very regular can become suspect after only a brief delay.
      */
     deviation_ms_min: integer(1, 60_000).default(100),
     /** The number of heartbeat intervals that the detector remembers for each peer. The default covers about eight minutes. */
@@ -460,13 +473,14 @@ export const settings = z.strictObject({
     /** The timeout for an indirect probe of a suspect peer. Allow at least one and a half round trips. */
     probe_timeout_ms: integer(10, 60_000).default(500),
     /**
-     * How long a peer can stay suspect if other nodes can reach it but this node can't. After that, this node treats it as failed. It must
-     * be at least `failure_detector.probe_timeout_ms`.
+     * How long a peer can stay suspect if other nodes can reach it but this node can't. After that, this node treats the peer as
+     * failed. The value must be at least `failure_detector.probe_timeout_ms`.
      */
     suspicion_ms: integer(10, hourMs).default(5000),
     /**
-     * The number of peers that a node monitors directly when the cluster has more than twice this many members. For the remaining peers, it
-     * relies on other nodes. A higher value costs more heartbeats and gives each failure more observers.
+     * The number of peers that a node monitors directly. The limit applies only when the cluster has more than twice this many
+     * members. The node relies on other nodes to monitor the remaining peers. A higher value means more heartbeat traffic, but also
+     * more nodes that can detect each failure.
      */
     watched_max: integer(4, 64).default(32),
   }),
@@ -474,15 +488,15 @@ export const settings = z.strictObject({
   /** Nodes use gossip to spread their own state and the failures that they detect. */
   gossip: section({
     /**
-     * The average interval between gossip rounds, which varies randomly by up to 50%. A shorter interval spreads changes faster and sends
-     * more messages.
+     * The average interval between gossip rounds. Each interval varies randomly by up to 50%. A shorter interval spreads changes
+     * faster but generates more messages.
      */
     interval_ms: integer(10, hourMs).default(1000),
     /** The maximum size of a gossip message. Updates that don't fit are sent in later rounds, oldest first. */
     message_bytes_max: integer(16 * kib, mib).default(64 * kib),
     /**
-     * The IDs of members that nodes contact slightly more often, so that separated groups of nodes find each other. If the list is empty,
-     * Kindred uses the first three members by ID.
+     * The IDs of the seed members. Nodes gossip with seeds slightly more often, which helps disconnected groups of nodes find each
+     * other. If the list is empty, Kindred uses the first three members in order of ID.
      */
     seeds: z.array(id()).max(1000).default([]),
   }),
@@ -490,18 +504,19 @@ export const settings = z.strictObject({
   /** A node keeps [hints](docs/concepts/staying-in-sync.md) for replicas that are unavailable, and replays them later. */
   hints: section({
     /**
-     * The maximum total size of the hints on this node. At the limit, the node rejects writes that need a hint to reach their consistency
-     * level, and leaves other missed writes to anti-entropy. A higher limit covers longer outages.
+     * The maximum total size of the hints on this node. When the limit is reached, the node rejects writes that need a hint to meet
+     * their consistency level. Other writes succeed without a hint, and anti-entropy repairs the replica later. A higher limit
+     * covers longer outages.
      */
     bytes_max: integer(0, 1024 * gib).default(gib),
     /**
-     * How long the node keeps a hint before it drops the hint and leaves the repair to anti-entropy. Hints that counted toward a write's
-     * consistency level don't expire.
+     * How long the node keeps a hint. After this time, the node drops the hint and relies on anti-entropy to repair the replica.
+     * Hints that counted toward a write's consistency level don't expire.
      */
     age_ms_max: integer(1_000, 30 * dayMs).default(3 * hourMs),
     /**
-     * How fast this node replays hints to a replica that has recovered. All peers replay at the same time. A higher rate syncs the replica
-     * sooner but leaves less of its disk bandwidth for clients.
+     * How fast this node replays hints to a replica that has recovered. All of the replica's peers replay their hints at the same
+     * time. A higher rate syncs the replica sooner but leaves less of its disk bandwidth for clients.
      */
     replay_bytes_per_second: integer(1_024, gib).default(16 * mib),
   }),
@@ -509,8 +524,8 @@ export const settings = z.strictObject({
   /** These settings trade extra read work for lower latency and faster repair. */
   reads: section({
     /**
-     * When a replica takes this many times its usual latency to respond, the coordinator sends a hedged read to one more replica. A lower
-     * factor reduces tail latency and causes more reads. 0 disables hedging.
+     * When a replica takes this many times its usual latency to respond, the coordinator sends a hedged read to an additional
+     * replica. A lower factor reduces tail latency but causes more reads. 0 disables hedging.
      */
     hedge_factor: z.number().min(0).max(100).default(3),
     /** The minimum delay before a hedged read. */
@@ -530,19 +545,24 @@ export const settings = z.strictObject({
      */
     bytes_per_second: integer(kib, 1024 * gib).default(32 * mib),
     /**
-     * The same limit in keys, which matters for small records. Merkle tree rebuilds and scans can read 20 times as many keys. This setting
-     * also determines the speed of [membership changes](docs/operating/growing.md).
+     * The same limit as `background.bytes_per_second`, but measured in keys, which matters when records are small. Merkle tree
+     * rebuilds and scans can read 20 times as many keys. This setting also determines the speed of [membership
+     * changes](docs/operating/growing.md).
      */
     keys_per_second: integer(1, 100_000_000).default(10_000),
-    /** The fraction of both limits that background work keeps when clients saturate the node. With 1, background work never slows down. */
+    /**
+     * The fraction of both rate limits that background work can still use when clients saturate the node. If you set it to 1,
+     * background work never slows down.
+     */
     share_min: z.number().min(0.001).max(1).default(0.05),
   }),
 
   /** [Anti-entropy](docs/internals/anti-entropy.md) finds and repairs differences between replicas in the background. */
   anti_entropy: section({
     /**
-     * Whether this node starts anti-entropy exchanges automatically. Without them, some differences are never repaired and tombstones are
-     * never collected. The node still maintains its Merkle trees and responds to its peers.
+     * Whether this node starts anti-entropy exchanges automatically. Without these exchanges, some differences are never repaired
+     * and tombstones are never collected. Even if you disable this setting, the node maintains its Merkle trees and responds to its
+     * peers.
      */
     enabled: z.boolean().default(true),
     /**
@@ -560,9 +580,10 @@ export const settings = z.strictObject({
   /** This setting controls the garbage collection of deleted and expired values. */
   tombstones: section({
     /**
-     * The minimum time that a node keeps a tombstone, counted only while the node runs. A longer grace period uses more disk space, and a
-     * shorter one leaves less time for delayed messages. It must be at least `timeouts.request_ms_max` plus 10 seconds, and at least four
-     * times `hints.age_ms_max`. A node that is down for longer keeps its data, because garbage collection of its partitions waits for it.
+     * The minimum time that a node keeps a tombstone, not counting time when the node is stopped. A longer grace period uses more
+     * disk space, and a shorter one leaves less time for delayed messages to arrive. The value must be at least
+     * `timeouts.request_ms_max` plus 10 seconds, and at least four times `hints.age_ms_max`. A node that is down for longer than
+     * the grace period can keep its data, because garbage collection in its partitions is paused until it returns.
      */
     grace_ms: integer(1_000, 400 * dayMs).default(dayMs),
   }),
@@ -570,8 +591,8 @@ export const settings = z.strictObject({
   /** A node keeps a log of recent changes so that an interrupted [watch](docs/develop/watches.md) can resume. */
   watch: section({
     /**
-     * The memory for the change log. The default holds about a million keys, and the log uses no memory until a client starts a watch. A
-     * client that falls further behind receives a gap.
+     * The amount of memory for the change log. The default holds about a million keys, and the log uses no memory until a client
+     * starts a watch. A client that falls behind by more than the log can hold receives a gap.
      */
     log_bytes: integer(mib, 64 * gib).default(64 * mib),
     /** How long the node keeps the change log after the last watch ends. */
@@ -580,7 +601,9 @@ export const settings = z.strictObject({
 
   /** This setting limits how far a node trusts the clocks of its peers. */
   clock: section({
-    /** If a peer's clock is ahead by more than this, the node reports it and doesn't advance its own clock to match. */
+    /**
+     * If a peer's clock is ahead by more than this amount, the node reports the skew and doesn't advance its own clock to match.
+     */
     ahead_ms_max: integer(1, hourMs).default(10_000),
   }),
 
@@ -589,7 +612,7 @@ export const settings = z.strictObject({
     /** The lowest severity to log: `fatal`, `error`, `warn`, `info`, `debug`, `trace` or `silent`. `debug` logs every connection. */
     level: z.enum(['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent']).default('info'),
     /**
-     * The log format: `pretty` for people, or `json` for log collectors.
+     * The log format: `pretty` for human-readable output, or `json` for log collectors.
      * @default `pretty` on a terminal, otherwise `json`
      */
     format: z.enum(['pretty', 'json']).optional(),

@@ -57,12 +57,13 @@ export class ClusterMetrics extends MetricSet {
 
   readonly mapNumber = this.gauge(
     'kindred_cluster_map',
-    'Version of the cluster map that this node uses. If nodes differ for more than a few seconds, one of them is not receiving updates.',
+    'Version of the cluster map that this node uses. If nodes report different versions for more than a few seconds, one of them ' +
+      'is not receiving updates.',
   );
   readonly changeStep = this.gauge(
     'kindred_change_step',
-    'Phase of the current membership change: 0 is none, 1 is copy, 2 is joint and 3 is cleanup. If it stays at 2 or 3 for minutes,' +
-      ' `kindred cluster status` shows which members the change is waiting for.',
+    'Phase of the current membership change: 0 is none, 1 is copy, 2 is joint and 3 is cleanup. If it stays at 2 or 3 for several minutes,' +
+      ' run `kindred cluster status` to see which members the change is waiting for.',
   );
   readonly changePartitionsLeft = this.gauge(
     'kindred_change_partitions_left',
@@ -112,7 +113,7 @@ export class ClusterMetrics extends MetricSet {
   );
   readonly treePartitions = this.gauge(
     'kindred_tree_partitions',
-    'Partitions by the state of their Merkle tree. `owned` counts all partitions of this node. Of those, `unbuilt` trees have not ' +
+    'Partitions by the state of their Merkle tree. `owned` counts all partitions on this node. Of those, `unbuilt` trees have not ' +
       'been built since startup, `waiting` trees are queued for a rebuild, and `stored` trees are saved on disk.',
     'state',
   );
@@ -131,8 +132,8 @@ export class ClusterMetrics extends MetricSet {
 
   readonly tombstones = this.gauge(
     'kindred_tombstones',
-    'Records of deleted and expiring keys at the last full scan. `indexed` counts all of them. Of those, `collectable` records can' +
-      ' be removed, and `overdue` records have waited twice `tombstones.grace_ms` for anti-entropy with another replica.',
+    'Records of deleted and expiring keys, as of the last full scan. `indexed` counts all of them. Of those, `collectable` records can' +
+      ' be removed, and `overdue` records have been waiting for anti-entropy with another replica for twice `tombstones.grace_ms`.',
     'state',
   );
   readonly tombstonesCollected = this.reading(
@@ -146,7 +147,7 @@ export class ClusterMetrics extends MetricSet {
 
   readonly backgroundShare = this.gauge(
     'kindred_background_share',
-    'Fraction of its full rate that background work can currently use. `class` is `urgent` (hints and repairs), `comparison` ' +
+    'Fraction of the full rate limit that background work can currently use. `class` is `urgent` (hints and repairs), `comparison` ' +
       '(anti-entropy), `scan` or `rebuild`.',
     'class',
   );
@@ -157,12 +158,12 @@ export class ClusterMetrics extends MetricSet {
   );
   readonly backgroundKeys = this.reading(
     'kindred_background_keys_total',
-    'Keys that the rate limiter granted to background work.',
+    'Keys that the rate limiter allowed background work to process.',
     'class',
   );
   readonly backgroundBytes = this.reading(
     'kindred_background_bytes_total',
-    'Bytes that the rate limiter granted to background work.',
+    'Bytes that the rate limiter allowed background work to process.',
     'class',
   );
   readonly backgroundLoad = this.gauge(

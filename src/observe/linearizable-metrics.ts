@@ -8,17 +8,17 @@ export class LinearizableMetrics extends MetricSet {
   );
   readonly #leadsTakenTotal = this.counter(
     'kindred_leads_taken_total',
-    'Times that this node became the leader of a partition.',
+    'Number of times that this node became the leader of a partition.',
   );
   readonly #leadsEndedTotal = this.counter(
     'kindred_leads_ended_total',
-    'Times that this node stopped leading a partition. Values of `reason` include `outbid` (another node has a higher ballot), ' +
+    'Number of times that this node stopped leading a partition. Values of `reason` include `outbid` (another node has a higher ballot), ' +
       '`no-majority`, `owners-changed` (the replicas changed) and `handed-back` (the preferred leader returned).',
     'reason',
   );
   readonly #contendedRequestsTotal = this.counter(
     'kindred_contended_requests_total',
-    'Requests for a linearizable key that found at least 16 other requests for that key at the leader.',
+    'Requests for a linearizable key that reached the leader while at least 16 other requests for the same key were pending.',
   );
 
   taken(): void {

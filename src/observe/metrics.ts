@@ -45,7 +45,7 @@ export class Metrics extends MetricSet {
   );
   readonly siblingsPerRead: HistogramSeries = this.histogram(
     'kindred_siblings_per_read',
-    'Versions returned by a read. 0 means that the key is absent, and more than 1 means that it has siblings.',
+    'Number of versions that each read returned. 0 means that the key is absent, and more than 1 means that it has siblings.',
     siblingBounds,
   ).with();
   readonly valueBytes: HistogramSeries = this.histogram(
@@ -67,7 +67,7 @@ export class Metrics extends MetricSet {
   );
   readonly hottestKeyShare = this.gauge(
     'kindred_hottest_key_share',
-    'Fraction of the operations in the last ten seconds that were reads or writes of the busiest key, from 0 to 1. The value is sampled.',
+    'Estimated fraction of the operations in the last ten seconds that targeted the busiest key, from 0 to 1, based on a sample.',
   );
   readonly writeOutcomeUnknown = this.count(
     'kindred_write_outcome_unknown_total',
@@ -79,7 +79,7 @@ export class Metrics extends MetricSet {
   );
   readonly corruptRecords = this.count(
     'kindred_damaged_records_total',
-    'Corrupt records, which failed their checksum. If the value is above 0, check the disk.',
+    'Corrupt records, detected by a checksum mismatch. If the value is above 0, check the disk.',
   );
   readonly walFsyncSeconds: HistogramSeries = this.histogram(
     'kindred_wal_fsync_seconds',
@@ -88,7 +88,7 @@ export class Metrics extends MetricSet {
   ).with();
   readonly watchGaps = this.count(
     'kindred_watch_gaps_total',
-    'Gaps reported to watches, which may have missed changes.',
+    'Gaps reported to watches. A gap means that the watch may have missed changes.',
   );
   readonly #shedTotal = this.counter(
     'kindred_shed_total',
@@ -107,8 +107,8 @@ export class Metrics extends MetricSet {
   );
   readonly hintsDropped = this.countBy(
     'kindred_hints_dropped_total',
-    'Hints that were dropped, which leaves the repair to anti-entropy. `reason` is `full` (`hints.bytes_max` was reached), ' +
-      '`too-old` (`hints.age_ms_max` passed), `too-many-waiting` (the disk is too slow), `outdated` (the target has since collected ' +
+    'Dropped hints. Anti-entropy repairs the affected keys instead. `reason` is `full` (`hints.bytes_max` was reached), ' +
+      '`too-old` (`hints.age_ms_max` elapsed), `too-many-waiting` (the disk is too slow), `outdated` (the target has since collected ' +
       'tombstones) or `no-bucket` (the bucket was deleted).',
     'target',
     'reason',
@@ -161,26 +161,26 @@ export class Metrics extends MetricSet {
   );
   readonly diskFreeBytes = this.gauge(
     'kindred_disk_free_bytes',
-    'Free space on the file system of the data directory.',
+    'Free space on the file system that contains the data directory.',
   );
   readonly diskSizeBytes = this.gauge(
     'kindred_disk_size_bytes',
-    'Total size of the file system of the data directory.',
+    'Total size of the file system that contains the data directory.',
   );
 
   readonly certificateDaysLeft = this.gauge(
     'kindred_certificate_days_left',
-    "Days until a certificate in this node's chain expires. `certificate` is `node`, `intermediate` (from the same file) or " +
+    "Days until a certificate in this node's chain expires. `certificate` is `node`, `intermediate` (from `tls.certificate`) or " +
       '`authority` (from `tls.ca`).',
     'certificate',
   );
   readonly jwtKeys = this.gauge(
     'kindred_jwt_keys',
-    'Identity provider keys that this node can verify tokens with. The metric is present only if `access.jwt` is set.',
+    'Number of identity provider keys that this node has loaded to verify tokens. The metric is present only if `access.jwt` is set.',
   );
   readonly jwtKeysAgeSeconds = this.gauge(
     'kindred_jwt_keys_age_seconds',
-    "Time since this node last loaded the identity provider's keys, or since it started if it never has. The value is normally below 300.",
+    "Time since this node last loaded the identity provider's keys, or since startup if it has never loaded them. Normally below 300.",
   );
   readonly connectionsRejected = this.counter(
     'kindred_connections_refused_total',
@@ -192,7 +192,7 @@ export class Metrics extends MetricSet {
 
   readonly accessRejected = this.counter(
     'kindred_access_refused_total',
-    'Requests for which the caller lacked permission. `outcome` is `refused` if the node rejected the request, or `reported` if it' +
+    'Requests for which the caller lacked permission. `outcome` is `refused` if the node rejected the request, or `reported` if the node' +
       ' only logged it.',
     'identity',
     'outcome',
@@ -200,7 +200,7 @@ export class Metrics extends MetricSet {
 
   readonly identityOperations = this.counter(
     'kindred_identity_operations_total',
-    'Key operations by each identity. They are counted only if access control is set up.',
+    'Key operations performed by each identity. Operations are counted only if access control is set up.',
     'identity',
   );
   readonly identityBytes = this.counter(

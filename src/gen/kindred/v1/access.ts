@@ -21,7 +21,7 @@ export const AccessMode = {
   ACCESS_MODE_UNSPECIFIED: 0,
   /** ACCESS_MODE_OPEN - Allows every request. */
   ACCESS_MODE_OPEN: 1,
-  /** ACCESS_MODE_REPORT - Allows every request, but logs and counts the requests that enforcement would reject. */
+  /** ACCESS_MODE_REPORT - Allows every request, but logs and counts the requests that would be rejected if permissions were enforced. */
   ACCESS_MODE_REPORT: 2,
   /** ACCESS_MODE_ENFORCE - Rejects every request that no grant allows. */
   ACCESS_MODE_ENFORCE: 3,
@@ -179,7 +179,7 @@ export interface Role {
    * `admin`, which allows everything and can't be changed.
    */
   name: string;
-  /** The grants of the role, at most 32. */
+  /** The role's grants. A role can have up to 32 grants. */
   grants: Grant[];
 }
 
@@ -190,11 +190,11 @@ export interface Identity {
    * all unrecognized callers.
    */
   name: string;
-  /** The names of the identity's roles, at most 16. */
+  /** The names of the identity's roles. An identity can have up to 16 roles. */
   roles: string[];
   /**
-   * Up to 16 certificate names that authenticate this identity. Each is a URI, a DNS name or a common name. A
-   * certificate from `kindred certs client NAME` doesn't need an entry.
+   * Up to 16 certificate names that authenticate this identity. Each is a URI, a DNS name or a common name. You don't
+   * need to list a certificate that was created with `kindred certs client NAME`.
    */
   certificates: string[];
   /** The rate limits of the identity. Default: no limits. */
@@ -202,8 +202,8 @@ export interface Identity {
 }
 
 /**
- * Rate limits for the whole cluster. Each node enforces its share and rejects excess requests with `RESOURCE_EXHAUSTED`
- * and `ErrorDetail.retry_after`.
+ * Cluster-wide rate limits. Each node enforces its share of the limits, and rejects excess requests with
+ * `RESOURCE_EXHAUSTED` and `ErrorDetail.retry_after`.
  */
 export interface Quota {
   /**
@@ -225,8 +225,8 @@ export interface BucketQuota {
     | undefined;
   /**
    * The approximate maximum size of the bucket's keys and values in bytes, counting each key once rather than once per
-   * replica. Above the limit, writes that make a key larger fail with `RESOURCE_EXHAUSTED` (`TOO_LARGE`). Deleted and
-   * expired keys don't count. 0 means no limit.
+   * replica. When the bucket is over the limit, writes that increase the stored size of a key fail with
+   * `RESOURCE_EXHAUSTED` (`TOO_LARGE`). Deleted and expired keys don't count toward the limit. 0 means no limit.
    */
   storedBytes: number;
 }
@@ -263,9 +263,9 @@ export interface GetAccessResponse {
   identities: Identity[];
   /** The access tokens, sorted by ID. */
   tokens: AccessToken[];
-  /** The quotas of the buckets that have one, sorted by bucket name. */
+  /** All bucket quotas, sorted by bucket name. */
   bucketQuotas: BucketQuota[];
-  /** The version of the cluster map that has these settings. Release 0.2.0 omits it. */
+  /** The version of the cluster map that contains these settings. Release 0.2.0 omits this field. */
   mapNumber?: number | undefined;
 }
 
@@ -302,11 +302,12 @@ export interface AccessChange {
 
 /** A request to change the access control settings. */
 export interface ChangeAccessRequest {
-  /** The changes to apply in order, from 1 to 1,000. */
+  /** A list of 1 to 1,000 changes, which are applied in order. */
   changes: AccessChange[];
   /**
-   * Applies the changes only if the cluster map still has this version, from GetAccessResponse.map_number. Otherwise the call fails with
-   * FAILED_PRECONDITION. Default: no condition.
+   * The expected version of the cluster map, from `GetAccessResponse.map_number`. If the map has changed since then,
+   * the call fails with `FAILED_PRECONDITION` and no changes are applied. Default: unset, which applies the changes
+   * unconditionally.
    */
   ifMapNumber?: number | undefined;
 }
@@ -1791,10 +1792,7 @@ export const AccessServiceDefinition = {
   name: "AccessService",
   fullName: "kindred.v1.AccessService",
   methods: {
-    /**
-     * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
-     * returned.
-     */
+    /** Returns all roles, identities and access tokens. Token secrets are not stored, so they can't be returned. */
     getAccess: {
       name: "GetAccess",
       requestType: GetAccessRequest as typeof GetAccessRequest,
@@ -1804,8 +1802,8 @@ export const AccessServiceDefinition = {
       options: {},
     },
     /**
-     * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
-     * that is already in effect is not an error.
+     * Applies a list of changes atomically. Returns after every available member has started enforcing them. It is not an
+     * error to request a change that is already in effect.
      */
     changeAccess: {
       name: "ChangeAccess",
@@ -1815,7 +1813,7 @@ export const AccessServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns the identity and roles of the caller. It requires no permission. */
+    /** Returns the caller's identity and roles. This method requires no permissions. */
     whoAmI: {
       name: "WhoAmI",
       requestType: WhoAmIRequest as typeof WhoAmIRequest,
@@ -1828,38 +1826,32 @@ export const AccessServiceDefinition = {
 } as const;
 
 export interface AccessServiceImplementation<CallContextExt = {}> {
-  /**
-   * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
-   * returned.
-   */
+  /** Returns all roles, identities and access tokens. Token secrets are not stored, so they can't be returned. */
   getAccess(request: GetAccessRequest, context: CallContext & CallContextExt): Promise<DeepPartial<GetAccessResponse>>;
   /**
-   * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
-   * that is already in effect is not an error.
+   * Applies a list of changes atomically. Returns after every available member has started enforcing them. It is not an
+   * error to request a change that is already in effect.
    */
   changeAccess(
     request: ChangeAccessRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ChangeAccessResponse>>;
-  /** Returns the identity and roles of the caller. It requires no permission. */
+  /** Returns the caller's identity and roles. This method requires no permissions. */
   whoAmI(request: WhoAmIRequest, context: CallContext & CallContextExt): Promise<DeepPartial<WhoAmIResponse>>;
 }
 
 export interface AccessServiceClient<CallOptionsExt = {}> {
-  /**
-   * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
-   * returned.
-   */
+  /** Returns all roles, identities and access tokens. Token secrets are not stored, so they can't be returned. */
   getAccess(request: DeepPartial<GetAccessRequest>, options?: CallOptions & CallOptionsExt): Promise<GetAccessResponse>;
   /**
-   * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
-   * that is already in effect is not an error.
+   * Applies a list of changes atomically. Returns after every available member has started enforcing them. It is not an
+   * error to request a change that is already in effect.
    */
   changeAccess(
     request: DeepPartial<ChangeAccessRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ChangeAccessResponse>;
-  /** Returns the identity and roles of the caller. It requires no permission. */
+  /** Returns the caller's identity and roles. This method requires no permissions. */
   whoAmI(request: DeepPartial<WhoAmIRequest>, options?: CallOptions & CallOptionsExt): Promise<WhoAmIResponse>;
 }
 

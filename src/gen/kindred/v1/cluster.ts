@@ -148,8 +148,8 @@ export function memberStateToJSON(object: MemberState): string {
 }
 
 /**
- * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must name a
- * node.
+ * A request to plan a membership change. You must specify a node in at least one of `add`, `remove`, `replace`,
+ * `weights` and `zones`.
  */
 export interface PlanChangeRequest {
   /** The IDs of waiting nodes to add. */
@@ -163,8 +163,8 @@ export interface PlanChangeRequest {
   /** New zones by node ID. */
   zones: { [key: string]: string };
   /**
-   * The IDs of members that are permanently lost. The same change must remove or replace them. Their stores can never
-   * rejoin the cluster.
+   * The IDs of members that are permanently lost. You must remove or replace these members in the same change. Their
+   * stores can never rejoin the cluster.
    */
   lost: string[];
 }
@@ -198,9 +198,9 @@ export interface PlanChangeResponse {
 
 /** A membership change that is ready to apply. */
 export interface ChangePlan {
-  /** The ID to pass to `ApplyChange`. Every node computes the same ID for the same change to the same cluster map. */
+  /** The ID to pass to `ApplyChange`. Given the same change and the same cluster map, every node computes the same ID. */
   id: string;
-  /** The map version that the plan is based on. The plan is rejected if the cluster map has changed since. */
+  /** The map version that the plan is based on. The plan is rejected if the cluster map has changed since then. */
   mapNumber: number;
   /** The number of partition copies that move to another node. */
   copiesMoved: number;
@@ -208,7 +208,7 @@ export interface ChangePlan {
   copies: number;
   /** All members, including joining and leaving nodes, sorted by ID. */
   members: PlannedMember[];
-  /** Notes to read before you apply the plan, one sentence each. */
+  /** Notes to read before you apply the plan. Each note is one sentence. */
   notes: string[];
 }
 
@@ -226,7 +226,7 @@ export interface PlannedMember {
 
 /** A request to start a membership change. */
 export interface ApplyChangeRequest {
-  /** The `ChangePlan.id` of a plan from any node. Required. */
+  /** The `ChangePlan.id` of the plan to apply. The plan can come from any node. Required. */
   planId: string;
 }
 
@@ -251,21 +251,21 @@ export interface AbortChangeResponse {
 /** A request to recover from the loss of a majority of the voters. */
 export interface RecoverClusterRequest {
   /**
-   * The IDs of members that are permanently lost. Their stores can never rejoin the cluster, and any data that only
-   * they held is lost. Leave the list empty if voters have lost their disks but all members are up.
+   * The IDs of members that are permanently lost. Their stores can never rejoin the cluster, and any data that was
+   * stored only on those members is lost. Leave the list empty if voters have lost their disks but all members are up.
    */
   lost: string[];
-  /** The name of the cluster, as a confirmation. Required. */
+  /** The name of the cluster, to confirm that you want to recover it. Required. */
   confirm: string;
 }
 
 /** The result of a recovery. The counts describe the buckets with the lowest replication factor. */
 export interface RecoverClusterResponse {
-  /** The map version that recovers the cluster. It is much greater than the previous version. */
+  /** The map version that the recovery created. It is much higher than the previous version. */
   mapNumber: number;
   /** The IDs of the new voters. */
   deciders: string[];
-  /** The replication factor of those buckets. */
+  /** The lowest replication factor of any bucket. */
   copies: number;
   /** The total number of partitions. */
   partitions: number;
@@ -301,8 +301,8 @@ export interface ClusterStatus {
     | ClusterChange
     | undefined;
   /**
-   * What the change is waiting for, one sentence for each reason. The list is empty if no change is in progress or the
-   * next phase is ready to start.
+   * The reasons that the change is waiting, with one sentence for each reason. The list is empty if no change is in
+   * progress or the next phase is ready to start.
    */
   waitsFor: string[];
   /** Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet. */
@@ -324,8 +324,8 @@ export interface ClusterMember {
   /** The node's share of the data relative to other nodes. */
   weight: number;
   /**
-   * The fraction of all keys for which the node is a replica, from 0 to 1. For a joining node, it is the fraction after
-   * the change.
+   * The fraction of all keys for which the node is a replica, from 0 to 1. For a joining node, this is the fraction
+   * that the node will have after the change.
    */
   ownedFraction: number;
   /** Whether the node is a voter. */
@@ -348,7 +348,7 @@ export interface MemberProgress {
   bytes: number;
 }
 
-/** A change to the members or to a bucket's replication factor. */
+/** A change to the cluster's membership or to a bucket's replication factor. */
 export interface ClusterChange {
   /** Whether the change is running, complete or rolled back. */
   state: ClusterChange_State;
@@ -357,8 +357,8 @@ export interface ClusterChange {
   /** The latest map version of the change. */
   mapNumber: number;
   /**
-   * How long the change has taken, measured from when the responding node learned of it. It is unset if that node has
-   * just started.
+   * How long the change has taken, measured from when the responding node learned of it. It is unset if the responding
+   * node has only just started.
    */
   duration:
     | Duration
@@ -442,8 +442,8 @@ export interface CreateBucketRequest {
   /** The name of the bucket. Required. */
   name: string;
   /**
-   * The settings of the bucket, with the same names and values as in a configuration file. For example, map `ttl_ms` to
-   * `1800000`. Omitted settings use their defaults.
+   * The settings of the bucket, with the same names and values as in a configuration file. For example, use the key
+   * `ttl_ms` with the value `1800000`. Omitted settings use their defaults.
    */
   settings: { [key: string]: string };
 }
@@ -464,9 +464,9 @@ export interface UpdateBucketRequest {
   /** The name of the bucket. Required. */
   name: string;
   /**
-   * The settings to change, in the format of `CreateBucketRequest.settings`. An empty value restores the default. You
-   * can't change `conflict_policy`. Changing `replication` starts a change that copies keys to new replicas or removes
-   * them from old ones.
+   * The settings to change, in the same format as `CreateBucketRequest.settings`. An empty value restores the default.
+   * You can't change `conflict_policy`. If you change `replication`, the cluster starts copying keys to new replicas or
+   * removing them from old ones.
    */
   settings: { [key: string]: string };
 }
@@ -481,7 +481,7 @@ export interface UpdateBucketResponse {
   /** The map version that includes the new settings. */
   mapNumber: number;
   /**
-   * Whether the request started a change of the replication factor. Use `GetClusterStatus` to follow the change, or
+   * Whether the request started a change to the replication factor. Use `GetClusterStatus` to monitor the change, or
    * `AbortChange` to roll it back.
    */
   isCopied: boolean;
@@ -511,8 +511,8 @@ export interface ExportConfigurationResponse {
    */
   configuration: string;
   /**
-   * A revision greater than any that this node's partitions have issued. Store it with a backup, and pass it to
-   * `AdvanceRevisions` before you restore.
+   * A revision that is greater than any revision issued so far in this node's partitions. Save it with your backup, and
+   * pass it to `AdvanceRevisions` before you restore the backup.
    */
   recentRevision?: number | undefined;
 }
@@ -522,16 +522,19 @@ export interface AdvanceRevisionsRequest {
   /** The bucket that you are about to restore. It doesn't have to exist yet. Default: the bucket `default`. */
   bucket: string;
   /**
-   * The greatest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
-   * The cluster adds a margin, and also applies a lower bound that grows with the current time. Default: 0, which
-   * applies only that lower bound.
+   * The highest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
+   * The cluster adds a safety margin to this number. It also enforces a minimum that is based on the current time.
+   * Default: 0, in which case only the time-based minimum applies.
    */
   minRevision: number;
 }
 
 /** The result of advancing the revisions. */
 export interface AdvanceRevisionsResponse {
-  /** Every later revision is greater than this number. It is capped at about 3.9e15, even if `min_revision` is greater. */
+  /**
+   * The new lower bound: every future revision is greater than this number. The bound is capped at about 3.9e15, even
+   * if `min_revision` is higher.
+   */
   revisionFloor: number;
 }
 
@@ -3800,13 +3803,13 @@ export const AdvanceRevisionsResponse: MessageFns<AdvanceRevisionsResponse> = {
 };
 
 /**
- * Adds, removes and replaces nodes and manages buckets while the cluster serves requests. To change the members, first
- * plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred bucket`
- * commands call these methods.
+ * Adds, removes and replaces nodes, and manages buckets, while the cluster serves requests. To change the membership,
+ * first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
+ * bucket` commands call these methods.
  *
- * A request that can never succeed fails with `INVALID_ARGUMENT`, and one that the cluster can't execute in its current
- * state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails with
- * `ABORTED`, because the change may still start. The error message says what to do.
+ * A request that can never succeed fails with `INVALID_ARGUMENT`. A request that the cluster can't execute in its
+ * current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
+ * with `ABORTED`, which means that the change may still start. The error message explains what to do.
  */
 export type ClusterServiceDefinition = typeof ClusterServiceDefinition;
 export const ClusterServiceDefinition = {
@@ -3848,8 +3851,8 @@ export const ClusterServiceDefinition = {
     },
     /**
      * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
-     * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
-     * with a membership change afterward.
+     * All surviving members must be up and must agree on the new voters. Recovery doesn't move any data, so run a
+     * membership change afterward to replace the lost members.
      */
     recoverCluster: {
       name: "RecoverCluster",
@@ -3908,10 +3911,10 @@ export const ClusterServiceDefinition = {
       options: {},
     },
     /**
-     * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
-     * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
-     * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
-     * `operate` permission for the bucket.
+     * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
+     * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
+     * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
+     * an unknown outcome. Requires the `operate` permission for the bucket.
      */
     advanceRevisions: {
       name: "AdvanceRevisions",
@@ -3948,8 +3951,8 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<AbortChangeResponse>>;
   /**
    * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
-   * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
-   * with a membership change afterward.
+   * All surviving members must be up and must agree on the new voters. Recovery doesn't move any data, so run a
+   * membership change afterward to replace the lost members.
    */
   recoverCluster(
     request: RecoverClusterRequest,
@@ -3984,10 +3987,10 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ExportConfigurationResponse>>;
   /**
-   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
-   * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
-   * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
-   * `operate` permission for the bucket.
+   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
+   * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
+   * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
+   * an unknown outcome. Requires the `operate` permission for the bucket.
    */
   advanceRevisions(
     request: AdvanceRevisionsRequest,
@@ -4019,8 +4022,8 @@ export interface ClusterServiceClient<CallOptionsExt = {}> {
   ): Promise<AbortChangeResponse>;
   /**
    * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
-   * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
-   * with a membership change afterward.
+   * All surviving members must be up and must agree on the new voters. Recovery doesn't move any data, so run a
+   * membership change afterward to replace the lost members.
    */
   recoverCluster(
     request: DeepPartial<RecoverClusterRequest>,
@@ -4055,10 +4058,10 @@ export interface ClusterServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): Promise<ExportConfigurationResponse>;
   /**
-   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
-   * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
-   * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
-   * `operate` permission for the bucket.
+   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
+   * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
+   * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
+   * an unknown outcome. Requires the `operate` permission for the bucket.
    */
   advanceRevisions(
     request: DeepPartial<AdvanceRevisionsRequest>,

@@ -25,11 +25,11 @@ export interface InspectKeyRequest {
   includeData: boolean;
 }
 
-/** What the replicas of one key store. */
+/** The data that the replicas store for one key. */
 export interface InspectKeyResponse {
   /** One view for each replica, in preference order, including replicas that didn't respond. */
   replicas: ReplicaView[];
-  /** The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions. */
+  /** The result of merging all views. This is what a read at `ALL` would return, plus deletions and expired versions. */
   merged: Version[];
   /** A human-readable summary of one or two sentences. */
   explanation: string;
@@ -72,7 +72,10 @@ export interface GetNodeStatusResponse {
     | undefined;
   /** The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more. */
   gauges: { [key: string]: number };
-  /** The problems that need an operator's attention, one sentence each. The list is empty if there are none. */
+  /**
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
+   */
   alarms: string[];
 }
 
@@ -93,7 +96,7 @@ export interface GetHotSpotsResponse {
   period:
     | Duration
     | undefined;
-  /** The estimated rate of all operations on keys. */
+  /** The estimated total rate of key operations. */
   operationsPerSecond: number;
   /** The most frequently read keys, busiest first. */
   read: HotKey[];
@@ -131,7 +134,10 @@ export interface MeasureDivergenceRequest {
 
 /** How much the replicas differ. */
 export interface MeasureDivergenceResponse {
-  /** The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys. */
+  /**
+   * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+   * node doesn't have enough keys.
+   */
   sampled: number;
   /** The number of compared keys whose replicas differed. */
   divergent: number;
@@ -142,8 +148,8 @@ export interface MeasureDivergenceResponse {
     | Duration
     | undefined;
   /**
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty but `unknown` is greater than
+   * 0, the call ran out of time before it could query the remaining keys.
    */
   unansweredBy: string[];
 }

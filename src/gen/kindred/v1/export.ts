@@ -22,25 +22,25 @@ export interface ExportRequest {
     | KeyRange
     | undefined;
   /**
-   * The `ExportResponse.resume_token` from which to continue, at most 2 KiB. It must come from an export of the same
-   * range. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which starts at the
-   * beginning.
+   * The `ExportResponse.resume_token` to resume from, at most 2 KiB. The token must come from an export of the same
+   * range. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which starts the
+   * export from the beginning.
    */
   resumeToken: Uint8Array;
 }
 
 /**
- * One page of an export. The last message has `done`. If the stream ends without it, the export was interrupted: the
- * records that you received are valid, and you can continue from the last resume token.
+ * One page of an export. The last message has `done` set. If the stream ends without that message, the export was
+ * interrupted. The records that you received are still valid, and you can continue from the last resume token.
  */
 export interface ExportResponse {
   /**
-   * The records, at most 256 KiB in total unless a single record is larger. A message without records only reports
-   * progress.
+   * The records, which total at most 256 KiB unless a single record is larger. A message with no records is just a
+   * progress report.
    */
   records: ExportedRecord[];
   /**
-   * A token that continues the export after the last record of this message. It is always set and stays valid for the
+   * A token for resuming the export after the last record of this message. It is always set and stays valid for the
    * lifetime of the cluster.
    */
   resumeToken: Uint8Array;
@@ -57,14 +57,15 @@ export interface ExportedRecord {
     | Key
     | undefined;
   /**
-   * The vector clock of all writes that the key has seen. Required, because replaced versions could reappear without
-   * it. An entry with the counter 9007199254740991 covers all writes of its epoch and of earlier epochs.
+   * The vector clock of all writes that the record has seen. This field is required, because without it, versions that
+   * were replaced could reappear. An entry with the counter 9007199254740991 covers all writes in its epoch and in
+   * earlier epochs.
    */
   clock:
     | VectorClock
     | undefined;
   /**
-   * The versions, including deletions and expired values, in ascending order of their dots. If the key has a CRDT, it
+   * The versions, including deletions and expired values, sorted by dot. If the key has a CRDT version, that version
    * comes last.
    */
   versions: ExportedVersion[];
@@ -80,14 +81,14 @@ export interface ExportedVersion {
   requestId: Uint8Array;
   /**
    * The complete internal state of a CRDT. An import uses this state, and rejects the record if `version` doesn't match
-   * it. It is empty for other versions.
+   * it. This field is empty if the version is not a CRDT.
    */
   mergeState: Uint8Array;
 }
 
 /** A group of records to import. */
 export interface ImportRequest {
-  /** The records, from 1 to 1,000, in a message of at most 4 MiB. They can belong to different buckets. */
+  /** A list of 1 to 1,000 records, which can belong to different buckets. The message can be at most 4 MiB. */
   records: ExportedRecord[];
   /**
    * One piece of a record that is larger than 4 MiB, sent instead of `records`. Split the encoded `ExportedRecord` into
@@ -100,13 +101,13 @@ export interface ImportRequest {
 
 /** The result of one `ImportRequest`. The server sends one response for each request, in order. */
 export interface ImportResponse {
-  /** The number of records that the stored data now includes. */
+  /** The number of records that were merged successfully. */
   merged: number;
-  /** The number of merged records that the stored data already included. */
+  /** The number of merged records that were already present in the stored data. */
   contained: number;
   /**
-   * The number of linearizable keys that already had a different value. Such values can't be merged, so the existing
-   * value was kept.
+   * The number of linearizable keys that already had a different value. Linearizable values can't be merged, so the
+   * existing values were kept.
    */
   kept: number;
   /** The records that were not merged. You can safely send them again. */
@@ -873,8 +874,8 @@ export const ExportServiceDefinition = {
      * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
      * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
      *
-     * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
-     * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+     * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+     * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
      * reached a quorum.
      */
     export: {
@@ -886,9 +887,9 @@ export const ExportServiceDefinition = {
       options: {},
     },
     /**
-     * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
-     * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
-     * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
+     * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
+     * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+     * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
      */
     import: {
       name: "Import",
@@ -906,8 +907,8 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
    * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
    *
-   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
-   * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+   * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
    * reached a quorum.
    */
   export(
@@ -915,9 +916,9 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<ExportResponse>>;
   /**
-   * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
-   * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
-   * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
+   * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
+   * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+   * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(
     request: AsyncIterable<ImportRequest>,
@@ -930,15 +931,15 @@ export interface ExportServiceClient<CallOptionsExt = {}> {
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
    * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
    *
-   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
-   * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+   * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
    * reached a quorum.
    */
   export(request: DeepPartial<ExportRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ExportResponse>;
   /**
-   * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
-   * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
-   * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
+   * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
+   * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+   * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(
     request: AsyncIterable<DeepPartial<ImportRequest>>,
