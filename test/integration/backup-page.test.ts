@@ -29,7 +29,7 @@ afterAll(async () => {
   rmSync(files, { recursive: true });
 });
 
-test('the pages have their examples', () => {
+test('the pages include examples of backup, restore, export and import', () => {
   const commands = steps.map(({ command }) => command).join('\n');
   for (const name of ['backup', 'restore', 'export', 'import'])
     expect(commands).toContain(`npx kindred ${name} `);

@@ -1,5 +1,5 @@
 /**
- * Every example of docs/operating/growing.md, run as it stands there against `kindred dev`, in order.
+ * Runs the console examples of docs/operating/growing.md against `kindred dev`, in order.
  *
  * @module-tag slow
  */
@@ -20,7 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => examples.stop());
 
-test('the page has its examples', () => {
+test('the page includes examples of joining nodes and applying plans', () => {
   const commands = steps.map(({ command }) => command).join('\n');
   expect(commands.match(/server --join/g)?.length).toBeGreaterThanOrEqual(2);
   expect(commands.match(/cluster apply \S+ --watch/g)?.length).toBeGreaterThanOrEqual(2);

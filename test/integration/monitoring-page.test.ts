@@ -30,11 +30,13 @@ function declarationsIn(file: string, source: string): Declaration[] {
   );
 }
 
-/** These produce alarms that reach the status through a parameter or a field, so no call leads to them. */
+/**
+ * Returns true for alarm sources that the call search misses, because their text reaches the status through a parameter or a field.
+ */
 const isIndirectSource = ({ file, name }: Declaration): boolean =>
   name === 'unreadyReason' || (name === '#rejectionOf' && file.startsWith('tls/'));
 
-/** Returns the declarations that have "alarm" in their name, and the ones that they get text from. */
+/** Returns the declarations that have "alarm" in their name, and the declarations that supply their text. */
 function alarmSources(declarations: readonly Declaration[]): Set<Declaration> {
   const sources = new Set(
     declarations.filter((declaration) => /alarm/i.test(declaration.name) || isIndirectSource(declaration)),
@@ -84,7 +86,7 @@ test('every alarm that the page quotes is found in the source code', () => {
   ]);
 });
 
-test('a new alarm is found, even if another function has its text', () => {
+test('finds a new alarm even if its text comes from another function', () => {
   const source = [
     'function fanAlarms(): readonly string[] {',
     "  return ['the fan has stopped', heatWarning()];",

@@ -25,7 +25,7 @@ describe.each([
 ])('%s', (name, mainCommand) => {
   const steps = transcriptOf(readFileSync(new URL(`../../docs/operating/${name}`, import.meta.url), 'utf8'));
 
-  test('has its examples', () => {
+  test('includes its main example', () => {
     expect(steps.map(({ command }) => command).join('\n')).toContain(mainCommand);
   });
 

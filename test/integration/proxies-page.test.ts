@@ -19,10 +19,10 @@ interface Proxy {
   /** The name of the program, and the language of its code block on the page. */
   readonly name: string;
   readonly debianPackage: string;
-  /** Adds what the test needs to the page's block: paths that work without root privileges, or logging. */
+  /** Extends the page's configuration for the test, with logging or with paths that work without root privileges. */
   configFile(block: string): string;
   args(directory: string, file: string): readonly string[];
-  /** What the proxy logs once its health checks have passed. */
+  /** The lines that the proxy logs once its health checks have passed. */
   readonly healthyLines: readonly string[];
 }
 
@@ -54,7 +54,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-/** Returns the page's configuration with the ports of this test. */
+/** Returns the page's configuration with this test's ports substituted. */
 function blockOf({ name }: Proxy, proxyPort: number): string {
   const block = new RegExp(`^\`\`\`${name}\\n(.*?)^\`\`\``, 'ms').exec(page)?.[1];
   if (block === undefined) throw new Error(`the page has no ${name} block`);
@@ -125,7 +125,7 @@ test.for(proxies)('puts, a watch and a 3 MB pipeline pass through $name', async 
   expect([...failures]).toEqual([]);
   expect(await client.count('default', { prefix: `${proxy.name}/row/` })).toBe(rows);
 
-  // Clients need the error detail in the trailers to tell what happened to a write.
+  // Clients need the error detail in the trailers to determine the outcome of a write.
   await expect(client.put('missing', 'key', 'value')).rejects.toMatchObject({
     reason: 'BUCKET_UNKNOWN',
     outcome: 'NOT_APPLIED',

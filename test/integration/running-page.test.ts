@@ -1,4 +1,7 @@
-/** The configurations and server commands of docs/operating/running.md are valid. They name other machines, so no node is started. */
+/**
+ * Validates the configurations and server commands of docs/operating/running.md. They refer to other machines, so no node is
+ * started.
+ */
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

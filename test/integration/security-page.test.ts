@@ -67,23 +67,23 @@ test('the CLI, grpcurl and buf curl connect to a cluster that is secured as the 
     () => true,
     () => false,
   );
-  if (!hasGrpcurl) process.stderr.write('left out grpcurl, which is not installed\n');
+  if (!hasGrpcurl) process.stderr.write('skipping grpcurl, which is not installed\n');
   expect(commands).toHaveLength(4);
   for (const [index, command] of commands.entries()) {
     if (command.startsWith('grpcurl') && !hasGrpcurl) continue;
     expect(JSON.parse(await shell(command))).toMatchObject({ identity: 'alice', roles: ['admin'] });
     const call = (method: string, message: object): Promise<string> => {
       const flags = `$1 -d '${JSON.stringify(message)}'`;
-      const asked = command.replace(whoAmI, `kindred.v1.KeyValueService/${method}`);
-      return shell(asked.replace(/^(grpcurl|buf curl)/, flags));
+      const methodCommand = command.replace(whoAmI, `kindred.v1.KeyValueService/${method}`);
+      return shell(methodCommand.replace(/^(grpcurl|buf curl)/, flags));
     };
     const name = { key: Buffer.from(`k${index}`).toString('base64') };
     const value = { data: Buffer.from('hello').toString('base64') };
     await call('Put', { key: name, value });
     expect(JSON.parse(await call('Get', { key: name }))).toMatchObject({ versions: [{ value }] });
-    const stranger = command.replace(/ (-H "[^"]*"|--?cert \S+ --?key \S+)/, '');
-    await expect(shell(stranger.replace(whoAmI, 'kindred.v1.AccessService/GetAccess'))).rejects.toThrow(
-      /without a token or a certificate/,
-    );
+    const unauthenticated = command.replace(/ (-H "[^"]*"|--?cert \S+ --?key \S+)/, '');
+    await expect(
+      shell(unauthenticated.replace(whoAmI, 'kindred.v1.AccessService/GetAccess')),
+    ).rejects.toThrow(/authentication is required/);
   }
 });
