@@ -1,10 +1,10 @@
-# Three nodes, every key on all three: any one may fail, and QUORUM reads and writes go on.
-# The same file goes to every machine; only the node's name differs:  kindred server --config three-nodes.yaml --node n1
+# A three-node cluster that stores every key on all three nodes. QUORUM reads and writes continue if any one node fails.
+# Copy the same file to every machine, and pass each node its own ID: kindred server --config three-nodes.yaml --node n1
 
 cluster:
-  id: example # nodes and contexts of another cluster are refused
-  replication: 3 # N: copies of each key
-  partitions: 4096 # fixed when the cluster is created
+  id: example # Kindred rejects nodes and contexts from a cluster with a different ID.
+  replication: 3 # The number of replicas of each key (N).
+  partitions: 4096 # You can't change this after you create the cluster.
 
 members:
   - { id: n1, host: 10.0.0.1, client_port: 7400, peer_port: 7500, http_port: 7600, zone: rack-a }
@@ -12,12 +12,12 @@ members:
   - { id: n3, host: 10.0.0.3, client_port: 7400, peer_port: 7500, http_port: 7600, zone: rack-c }
 
 buckets:
-  # "default" exists without being named. Everything a bucket leaves out is as in "default".
+  # The "default" bucket always exists. Settings that a bucket doesn't specify use the built-in defaults.
   - name: sessions
-    ttl_ms: 1800000 # half an hour
-    durability: buffered # a session lost with the machine's power is no harm
+    ttl_ms: 1800000 # 30 minutes
+    durability: buffered # Skips fsync, because losing a session in a power failure is acceptable.
   - name: settings
-    conflict_policy: last-write-wins # no siblings: the greatest time wins
+    conflict_policy: last-write-wins # Keeps only the write with the latest timestamp, so there are no siblings.
 
 storage:
   engine: lsm
