@@ -18,7 +18,7 @@ interface Sample {
   readonly file: string;
   readonly code: string;
   readonly line: number;
-  /** Undefined for a module. */
+  /** The expected output, or undefined if the sample is a module. */
   readonly output: readonly string[] | undefined;
 }
 
@@ -58,7 +58,7 @@ beforeAll(async () => {
   project = mkdtempSync(join(root, 'clients/typescript/.snippets-'));
   examples = await PageExamples.start({ nodes: 3, data: './.kindred/dev' });
   for (const { file, code, line } of samples) {
-    // Writing through the page's shell replaces the default ports with those of this cluster.
+    // Write the file with `examples.run`, which replaces the default ports with the test cluster's ports.
     const command = `PROJECT="${project}"; cat >"$PROJECT/${file}" <<'SAMPLE'\n${code}SAMPLE`;
     await examples.run({ prompt: 'shell', command, expected: [], line });
   }
@@ -69,7 +69,7 @@ afterAll(async () => {
   await examples.stop();
 });
 
-test('the guides that include the setup steps agree on them', () => {
+test('the setup section is identical in both guides that include it', () => {
   const setups = pages.flatMap(({ text }) => /^## Set up a project\n.*?^## /ms.exec(text) ?? []);
   expect(setups).toHaveLength(2);
   expect(setups[0]).toBe(setups[1]);

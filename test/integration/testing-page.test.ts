@@ -1,4 +1,4 @@
-/** The commands in docs/internals/simulation.md succeed. */
+/** Checks that the commands in docs/internals/simulation.md succeed. */
 
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -15,14 +15,14 @@ const commands = [...page.matchAll(/^npm run (\S+) -- (.+?) +#/gm)].map(([, scri
   flags,
 }));
 
-test('the page has commands', () => {
+test('the page contains at least four commands', () => {
   expect(commands.length).toBeGreaterThanOrEqual(4);
 });
 
 test.each(commands)('npm run $script -- $flags', { tags: 'slow' }, async ({ script, flags }) => {
   const [program, ...args] = `${scripts[script]} ${flags}`.split(' ');
   expect(program).toBe('node');
-  // Fixed seeds keep the result of this test the same from run to run.
+  // Use fixed seeds so that the test is deterministic.
   if (args.includes('--seeds')) args.push('--first', '1');
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: root, maxBuffer: 2 ** 28 });
   expect(stdout).not.toBe('');

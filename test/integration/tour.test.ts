@@ -16,7 +16,9 @@ import { Conversation } from '../support/docs/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-/** The first page prints dots, which are as wide as it shows them only in a new cluster. The last two pages kill a node. */
+/**
+ * The order matters. The first page shows a table of dots, whose column widths match only in a new cluster. The last two pages kill a node.
+ */
 const pages = [
   'docs/concepts/versions-and-siblings.md',
   'docs/concepts/partitions-and-replicas.md',
@@ -36,7 +38,7 @@ let portBase: number;
 let cluster: Conversation;
 let shell: Conversation;
 const bindings = new Bindings();
-let marks = 0;
+let commandCount = 0;
 
 beforeAll(async () => {
   portBase = await freePortBase(3);
@@ -68,7 +70,7 @@ describe.each(pages)('$file', ({ text }) => {
   }
 });
 
-test('the pages of the clients start the same cluster, and name the line that says it is ready', () => {
+test('each client README shows the start command and the ready message', () => {
   const ready = cluster.lines.find((line) => line.startsWith('Kindred is ready'));
   const clients = globSync('clients/*/README.md', { cwd: root }).filter(
     (file) => !/conformance|recipes/.test(file),
@@ -81,13 +83,13 @@ test('the pages of the clients start the same cluster, and name the line that sa
   }
 });
 
-test('the two commands are scripts of package.json', () => {
+test("the README's start and test commands are scripts in package.json", () => {
   const { scripts } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8')) as {
     scripts: Record<string, string>;
   };
   expect(readme).toContain('\nnpm ci && npm start\n');
   expect(readme).toContain('\nnpm ci && npm test\n');
-  // `exec`: a signal to npm reaches the cluster, and not only the shell between them.
+  // With `exec`, a signal that npm forwards reaches the cluster instead of an intermediate shell.
   expect(scripts['start']).toBe('exec node src/main.ts dev');
   expect(scripts['test']).toBeDefined();
 });
@@ -107,7 +109,7 @@ function saveProjectFiles(): string {
   return directory;
 }
 
-/** The page has the default ports, the cluster others. */
+/** Replaces the default ports that the pages use with the test cluster's ports. */
 function toCluster(text: string): string {
   return text.replaceAll(
     /127\.0\.0\.1:74(\d\d)\b/g,
@@ -115,6 +117,7 @@ function toCluster(text: string): string {
   );
 }
 
+/** Replaces the test cluster's ports with the default ports that the pages use. */
 function toPage(text: string): string {
   return text.replaceAll(/127\.0\.0\.1:(\d+)/g, (whole, port: string) => {
     const index = Number(port) - portBase;
@@ -124,21 +127,21 @@ function toPage(text: string): string {
 
 async function runInShell(step: TranscriptStep): Promise<void> {
   const from = shell.lines.length;
-  const mark = `end-of-command-${++marks}`;
+  const marker = `end-of-command-${++commandCount}`;
   const command = toCluster(bindings.apply(step.command)).replace(
     /^node /,
     `'${process.execPath}' --conditions=@kindred/source '${project}'/`,
   );
-  // The mark gets a line of its own, though a value need not end in one.
-  shell.say(`{ ${command}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${mark}`);
-  const printed = await shell.until((line) => line === mark, from);
+  // Print a newline before the marker, because the command's output might not end with one.
+  shell.say(`{ ${command}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${marker}`);
+  const printed = await shell.until((line) => line === marker, from);
   const output = toPage(printed.join('\n')).trimEnd();
   const problem = mismatch(step.expected, output, bindings);
   const log = cluster.lines.filter((line) => /ERROR|FATAL/.test(line)).slice(-5);
-  expect(problem, [step.command, 'printed:', output, 'log of the nodes:', ...log].join('\n')).toBeUndefined();
+  expect(problem, [step.command, 'printed:', output, 'node logs:', ...log].join('\n')).toBeUndefined();
 }
 
-/** Every expected line comes, in order; the log of the nodes may come between. */
+/** Sends a command to `kindred dev` and waits for the expected lines in order, skipping any log lines between them. */
 async function runInCluster(step: TranscriptStep): Promise<void> {
   let from = cluster.lines.length;
   cluster.say(step.command);
