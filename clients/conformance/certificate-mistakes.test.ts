@@ -42,20 +42,20 @@ beforeAll(async () => {
   const early = await nodeWith(await authority.issue('node', 'n1', { from: tenMinutes }));
   const elsewhere = await nodeWith(await authority.issue('node', 'n1', { hosts: ['10.0.0.1'] }));
   const nobody = '127.0.0.1:1';
-  mistake('TLS on a plain port', [plain.address], 'the port speaks plain text, and not TLS: ');
+  mistake('TLS on a plain port', [plain.address], 'the port uses plaintext instead of TLS: ');
   mistake(
     'another cluster',
     [await nodeWith(await other.issue('node', 'n1'))],
-    `${certificate} is signed by an authority that is not trusted here: `,
+    `${certificate} is signed by an untrusted certificate authority: `,
   );
-  mistake('expired', [expired], `${certificate} has expired, or its authority has \\(`);
+  mistake('expired', [expired], `${certificate} has expired, or its CA has expired \\(`);
   mistake('a clock that is behind', [early], `${certificate} is not valid yet, .*: compare the clocks \\(`);
   mistake('another host', [elsewhere], `${certificate} is for another host: `);
   // Go looks at the host first, and clients have none.
   mistake(
     'the certificate of a client',
     [await nodeWith(await authority.issue('client', 'bob'))],
-    `${certificate} (was made for another use|is for another host)`,
+    `${certificate} (was issued for another purpose|is for another host)`,
   );
   mistake('one of two endpoints', [nobody, expired], `${certificate} has expired`);
   mistake('nobody there', [nobody], 'connection refused');

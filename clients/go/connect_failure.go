@@ -25,15 +25,15 @@ const nodeCertificate = "the certificate of the node "
 var knownFailures = []knownFailure{
 	{
 		regexp.MustCompile("first record does not look like a TLS handshake"),
-		connectFailure{"the port speaks plain text, and not TLS: remove WithTLS, or enable TLS on the node", true},
+		connectFailure{"the port uses plaintext instead of TLS: remove WithTLS, or enable TLS on the node", true},
 	},
 	{
 		regexp.MustCompile("signed by unknown authority|certificate is not trusted"),
-		connectFailure{nodeCertificate + "is signed by an authority that is not trusted here: add the cluster's CA certificate to RootCAs", true},
+		connectFailure{nodeCertificate + "is signed by an untrusted certificate authority: add the cluster's CA certificate to RootCAs", true},
 	},
 	{
 		regexp.MustCompile("expired or is not yet valid: (current time .* is after .*)"),
-		connectFailure{nodeCertificate + "has expired, or its authority has", true},
+		connectFailure{nodeCertificate + "has expired, or its CA has expired", true},
 	},
 	{
 		regexp.MustCompile("expired or is not yet valid: (current time .* is before .*)"),
@@ -45,7 +45,7 @@ var knownFailures = []knownFailure{
 	},
 	{
 		regexp.MustCompile("incompatible key usage"),
-		connectFailure{nodeCertificate + "was made for another use, such as client authentication", true},
+		connectFailure{nodeCertificate + "was issued for another purpose, such as client authentication", true},
 	},
 	{regexp.MustCompile("connection refused"), connectFailure{"connection refused", false}},
 	{regexp.MustCompile("no such host|produced zero addresses"), connectFailure{"the hostname cannot be resolved", false}},

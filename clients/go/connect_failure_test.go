@@ -50,7 +50,7 @@ func TestCertificateErrorsAreExplained(t *testing.T) {
 	}{
 		"expired": {
 			change: func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) },
-			want:   `has expired, or its authority has \(current time .* is after`,
+			want:   `has expired, or its CA has expired \(current time .* is after`,
 		},
 		"not yet valid": {
 			change: func(c *x509.Certificate) { c.NotBefore = time.Now().Add(10 * time.Minute) },
@@ -62,12 +62,12 @@ func TestCertificateErrorsAreExplained(t *testing.T) {
 		},
 		"client certificate": {
 			change: func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} },
-			want:   `was made for another use`,
+			want:   `was issued for another purpose`,
 		},
 		"untrusted CA": {
 			change:    func(*x509.Certificate) {},
 			untrusted: true,
-			want:      `is signed by an authority that is not trusted here`,
+			want:      `is signed by an untrusted certificate authority`,
 		},
 	}
 	for name, test := range tests {
@@ -89,7 +89,7 @@ func TestCertificateErrorsAreExplained(t *testing.T) {
 
 func TestTLSOnPlaintextPortIsExplained(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
-	wantConnectFailure(t, []string{n.address}, WithTLS(&tls.Config{}), n.address+": the port speaks plain text")
+	wantConnectFailure(t, []string{n.address}, WithTLS(&tls.Config{}), n.address+": the port uses plaintext")
 	wantConnectFailure(t, []string{"127.0.0.1:1"}, WithTLS(&tls.Config{}), "127.0.0.1:1: connection refused$")
 }
 

@@ -135,9 +135,7 @@ test('requests a client certificate, and verifies any that is presented', async 
     expect(await rejection(client(port, early))).toMatch(
       /is not valid until 20.*Z, and the local time is .* compare the clocks/,
     );
-    expect(await rejection(client(port, foreign))).toMatch(
-      /is signed by an authority that is not trusted here/,
-    );
+    expect(await rejection(client(port, foreign))).toMatch(/is signed by an untrusted certificate authority/);
   }
 });
 

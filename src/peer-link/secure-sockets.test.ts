@@ -76,7 +76,7 @@ test('the error identifies a skipped migration step', async () => {
   expect(await meet('off', { peers: 'required' })).toMatch(
     /this port takes TLS only, but the connection is plaintext: set tls\.peers/,
   );
-  expect(await meet({ peers: 'required' }, 'off')).toMatch(/the port speaks plain text, and not TLS/);
+  expect(await meet({ peers: 'required' }, 'off')).toMatch(/the port uses plaintext instead of TLS/);
 });
 
 test('rejects a caller that is not a node of the cluster, and explains why', async () => {
@@ -86,12 +86,12 @@ test('rejects a caller that is not a node of the cluster, and explains why', asy
   const elsewhere = await TestAuthority.create('other');
   const cases: [SecureTestSocketsOptions, SecureTestSocketsOptions, RegExp][] = [
     [{ own: client }, {}, /the certificate belongs to the client "alice", not to a node/],
-    [{}, { own: client }, /made for another use|belongs to the client "alice"/],
-    [{ own: await stranger.issue('node', 'n1') }, {}, /signed by an authority that is not trusted here/],
+    [{}, { own: client }, /issued for another purpose|belongs to the client "alice"/],
+    [{ own: await stranger.issue('node', 'n1') }, {}, /signed by an untrusted certificate authority/],
     [
       { authority: stranger },
       {},
-      /the certificate of the node is signed by an authority that is not trusted here/,
+      /the certificate of the node is signed by an untrusted certificate authority/,
     ],
     [{ own: expired }, {}, /the presented certificate expired at 20.*, and the local time is/],
     [{}, { own: expired }, /the certificate of the node has expired/],

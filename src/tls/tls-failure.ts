@@ -6,7 +6,7 @@ export function tlsFailureText(error: NodeJS.ErrnoException, wallMs: number): st
   if (code === undefined) return undefined;
   // The response isn't TLS. Check the message too, because the code is just EPROTO during a write.
   if (/wrong.version.number|packet.length.too.long|http.request$/i.test(`${message} ${code}`)) {
-    return 'the port speaks plain text, and not TLS';
+    return 'the port uses plaintext instead of TLS';
   }
   const problem = certificateProblem(code);
   if (problem === undefined) return undefined;

@@ -95,7 +95,9 @@ async function certify(folder: string, node: RealNode, authority: TestAuthority)
   writeFileSync(join(folder, `${node.id}.crt`), certificate);
 }
 
-test('enables TLS step by step on a running cluster, and then switches to a new CA', { tags: 'slow' }, async () => {
+test('enables TLS step by step on a running cluster, and then switches to a new CA', {
+  tags: 'slow',
+}, async () => {
   await using cluster = await RealCluster.start({ flags: ['--set', 'tls.reload_ms=50'] });
   const folder = join(cluster.directory, 'certs');
   mkdirSync(folder);
@@ -165,7 +167,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
   await first.ready();
   await reachesAll(first, newTls);
   await expect(put(new ClusterClient([addressOf(first)], { timeoutMs: 2_000, tls }), 'x', 3)).rejects.toThrow(
-    /signed by an authority that is not trusted here/,
+    /signed by an untrusted certificate authority/,
   );
 
   await writer.stop();

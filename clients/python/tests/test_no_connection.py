@@ -18,15 +18,23 @@ _VERIFY = f"{_LAST}Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: C
     [
         (
             f"{_LAST}SSL routines:OPENSSL_internal:WRONG_VERSION_NUMBER: OK",
-            "the port speaks plain text",
+            "the port uses plaintext",
             True,
         ),
-        (f"{_VERIFY}unable to get local issuer certificate: OK", "authority that is not trusted here", True),
-        (f"{_VERIFY}self signed certificate in certificate chain: OK", "that is not trusted here", True),
-        (f"{_VERIFY}certificate has expired: OK", "has expired, or its authority has (the local clock", True),
+        (f"{_VERIFY}unable to get local issuer certificate: OK", "untrusted certificate authority", True),
+        (
+            f"{_VERIFY}self signed certificate in certificate chain: OK",
+            "untrusted certificate authority",
+            True,
+        ),
+        (
+            f"{_VERIFY}certificate has expired: OK",
+            "has expired, or its CA has expired (the local clock",
+            True,
+        ),
         (f"{_VERIFY}certificate is not yet valid: OK", "compare the clocks (the local clock reads 20", True),
         (f"{_LAST}Hostname Verification Check failed.", "is for another host", True),
-        (f"{_VERIFY}unsupported certificate purpose: OK", "was made for another use", True),
+        (f"{_VERIFY}unsupported certificate purpose: OK", "was issued for another purpose", True),
         (f"{_LAST}Failed to connect to remote host: Connection refused", "connection refused", False),
         ("DNS resolution failed for nowhere:7400: C-ares status", "host name cannot be resolved", False),
         (f"{_LAST}No route to host", "No route to host", False),

@@ -36,15 +36,15 @@ fn misconfiguration(cause: &str) -> Option<String> {
     // Keep the detail that rustls appends, such as "(600 seconds in future)".
     let how_long = || cause.rfind('(').map_or("", |start| &cause[start..]);
     let text = if cause.contains("InvalidContentType") {
-        "the port speaks plain text, and not TLS: remove the tls option, or enable TLS on the node"
+        "the port uses plaintext instead of TLS: remove the tls option, or enable TLS on the node"
             .to_owned()
     } else if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
         format!(
-            "{CERTIFICATE} is signed by an authority that is not trusted here: pass the cluster's CA certificate as ca_certificate"
+            "{CERTIFICATE} is signed by an untrusted certificate authority: pass the cluster's CA certificate as ca_certificate"
         )
     } else if cause.contains("certificate expired") {
         format!(
-            "{CERTIFICATE} has expired, or its authority has {}",
+            "{CERTIFICATE} has expired, or its CA has expired {}",
             how_long()
         )
     } else if cause.contains("certificate not valid yet") {
@@ -57,7 +57,7 @@ fn misconfiguration(cause: &str) -> Option<String> {
             "{CERTIFICATE} is for another host: connect to a host that the certificate lists (not {hosts})"
         )
     } else if cause.contains("extended key usage") {
-        format!("{CERTIFICATE} was made for another use, such as client authentication")
+        format!("{CERTIFICATE} was issued for another purpose, such as client authentication")
     } else {
         return None;
     };
@@ -95,15 +95,15 @@ mod tests {
         for (cause, text) in [
             (
                 "received corrupt message of type InvalidContentType",
-                "the port speaks plain text, and not TLS",
+                "the port uses plaintext instead of TLS",
             ),
             (
                 "invalid peer certificate: UnknownIssuer",
-                "signed by an authority that is not trusted here",
+                "signed by an untrusted certificate authority",
             ),
             (
                 "invalid peer certificate: certificate expired: verification time 2 (UNIX), but certificate is not valid after 1 (1 seconds ago)",
-                "has expired, or its authority has (1 seconds ago)",
+                "has expired, or its CA has expired (1 seconds ago)",
             ),
             (
                 "invalid peer certificate: certificate not valid yet: verification time 1 (UNIX), but certificate is not valid before 601 (600 seconds in future)",
@@ -115,7 +115,7 @@ mod tests {
             ),
             (
                 "invalid peer certificate: certificate does not allow extended key usage for server authentication",
-                "was made for another use",
+                "was issued for another purpose",
             ),
         ] {
             let problem = NoConnection::new("a:1", Some(cause));

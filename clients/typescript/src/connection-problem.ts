@@ -15,13 +15,13 @@ const certificate = 'the certificate of the node';
 const tlsErrors: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
-    'the port speaks plain text, and not TLS: leave tls out, or set up TLS on the node',
+    'the port uses plaintext instead of TLS: leave tls out, or set up TLS on the node',
   ],
   [
     /self.signed certificate|unable to (?:get (?:local )?issuer certificate|verify the first certificate)|certificate signature failure/,
-    `${certificate} is signed by an authority that is not trusted here: give that of its cluster as ca`,
+    `${certificate} is signed by an untrusted certificate authority: give that of its cluster as ca`,
   ],
-  [/certificate has expired/, `${certificate} has expired, or its authority has`],
+  [/certificate has expired/, `${certificate} has expired, or its CA has expired`],
   [
     /certificate is not yet valid/,
     `${certificate} is not valid yet, or its authority is not: compare the clocks`,
@@ -30,7 +30,10 @@ const tlsErrors: readonly (readonly [RegExp, string])[] = [
     /does not match certificate's altnames: (.*)/,
     `${certificate} is for another host: connect to one that it names`,
   ],
-  [/unsuitable certificate purpose/, `${certificate} was made for another use, such as that of a client`],
+  [
+    /unsuitable certificate purpose/,
+    `${certificate} was issued for another purpose, such as that of a client`,
+  ],
 ];
 
 const others: readonly (readonly [RegExp, string])[] = [

@@ -7,17 +7,17 @@ const problem = (address: string, words: string): ReturnType<typeof connectionPr
 test.each([
   [
     'Error: write EPROTO 00:error:0A00010B:SSL routines:tls_validate_record_header:wrong version number:',
-    /^the port speaks plain text/,
+    /^the port uses plaintext/,
   ],
-  ['Error: unable to verify the first certificate', /authority that is not trusted here/],
-  ['Error: self-signed certificate in certificate chain', /authority that is not trusted here/],
+  ['Error: unable to verify the first certificate', /untrusted certificate authority/],
+  ['Error: self-signed certificate in certificate chain', /untrusted certificate authority/],
   ['Error: certificate has expired', /has expired, .* \(the clock here says 1970-01-01T00:00:00Z\)$/],
   ['Error: certificate is not yet valid', /compare the clocks \(the clock here says/],
   [
     "Error: Hostname/IP does not match certificate's altnames: IP: 127.0.0.1 is not in the cert's list: 10.0.0.1",
     /is for another host: .* \(IP: 127\.0\.0\.1 is not in the cert's list: 10\.0\.0\.1\)$/,
   ],
-  ['Error: unsuitable certificate purpose', /was made for another use/],
+  ['Error: unsuitable certificate purpose', /was issued for another purpose/],
 ])('explains a TLS misconfiguration: %s', (words, text) => {
   expect(problem('a:1', words)).toMatchObject({ text: expect.stringMatching(text), isMisconfigured: true });
 });

@@ -53,7 +53,7 @@ test('PlanChange forwards every requested change and reports the data that will 
   expect(plan?.members.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n4', 'n5']);
   const received = plan?.members.reduce((sum, { copiesReceived }) => sum + copiesReceived, 0);
   expect(received).toBe(plan?.copiesMoved);
-  expect(plan?.notes.join()).toContain('what only n2 had is lost');
+  expect(plan?.notes.join()).toContain('writes stored only on n2 will be lost');
 });
 
 test('the status tracks a joining node from waiting to member', async () => {
@@ -163,10 +163,10 @@ test.each([
   [
     { name: 'sessions', settings: { replication: '4' } },
     9,
-    'a bucket with 4 copies needs as many members, and the cluster has 3',
+    'a replication factor of 4 requires at least 4 members, but the cluster has 3',
   ],
   [{ name: 'Sessions', settings: {} }, 3, /^name: .* 1 to 64 lowercase/],
-  [{ name: 'default', settings: {} }, 9, 'there is a bucket default already'],
+  [{ name: 'default', settings: {} }, 9, 'bucket default already exists'],
 ])('rejects the new bucket %j', async (request, code, message) => {
   const failure = await failureOf((options: CallOptions) => client.createBucket(request, options));
   expect([failure.code, failure.details]).toEqual([code, expect.stringMatching(message)]);

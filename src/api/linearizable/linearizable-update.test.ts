@@ -50,7 +50,9 @@ test('recognizes a retried update whose metadata is in a different order', async
   };
   await update({ a: '1', b: '2' }, false);
   expect((await update({ b: '2', a: '1' }, true)).report?.replayed).toBe(true);
-  await expect(update({ a: '2', b: '1' }, true)).rejects.toThrow('request id was used for another write');
+  await expect(update({ a: '2', b: '1' }, true)).rejects.toThrow(
+    'request ID was already used for a different write',
+  );
 });
 
 test('updates that commit together report the number of replicas that have them', async () => {

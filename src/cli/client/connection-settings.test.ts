@@ -157,13 +157,13 @@ test('a TLS failure reports its cause', async () => {
   cleanups.push(() => plain.stop());
   const cases: [ClientPort, string[], RegExp][] = [
     [await start(), [], /this port takes TLS only, but the connection is plaintext.*--ca/],
-    [plain, ['--ca', ca], /the port speaks plain text, and not TLS: omit --ca/],
+    [plain, ['--ca', ca], /the port uses plaintext instead of TLS: omit --ca/],
     [
       await start(),
       ['--ca', foreign],
-      /the certificate of the node is signed by an authority that is not trusted here.*--ca/,
+      /the certificate of the node is signed by an untrusted certificate authority.*--ca/,
     ],
-    [await start(), ['--ca', 'system'], /is signed by an authority that is not trusted here/],
+    [await start(), ['--ca', 'system'], /is signed by an untrusted certificate authority/],
     [await start({}, expired), ['--ca', ca], /the certificate of the node has expired/],
     [
       await start({}, early),
@@ -174,7 +174,7 @@ test('a TLS failure reports its cause', async () => {
     [
       await start({}, alice),
       ['--ca', ca],
-      /was made for another use: issue a node certificate with "kindred certs node/,
+      /was issued for another purpose: issue a node certificate with "kindred certs node/,
     ],
   ];
   for (const [port, args, message] of cases) {

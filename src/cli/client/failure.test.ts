@@ -76,7 +76,9 @@ test('errors use option names instead of request field names', async () => {
   expect(err).toContain('error: --replicas: must be 1 to 3');
   expect(err).toContain('what to do: correct --replicas');
   const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;
-  node.failure = failureOf(Code.NOT_FOUND, 'no bucket "b": name one of ListBuckets, or add it', { reason });
+  node.failure = failureOf(Code.NOT_FOUND, 'no bucket "b": call ListBuckets to see the existing buckets', {
+    reason,
+  });
   const unknown = await run(['get', 'k']);
   expect(unknown.err).toContain('error: no bucket "b" [');
   expect(unknown.err).toContain('kindred buckets');

@@ -64,8 +64,7 @@ export class CallFailure extends Error {
   /** True if connecting can't succeed until the user fixes a certificate, a clock or the settings. */
   get isMistake(): boolean {
     return (
-      this.reason === 'CONNECTION' &&
-      /^the (certificate of the node|port speaks plain text)/.test(this.message)
+      this.reason === 'CONNECTION' && /^the (certificate of the node|port uses plaintext)/.test(this.message)
     );
   }
 

@@ -47,17 +47,17 @@ export function problemText(
   const clock = `the local time is ${time(nowMs)}`;
   switch (problem) {
     case 'untrusted':
-      return 'is signed by an authority that is not trusted here';
+      return 'is signed by an untrusted certificate authority';
     case 'expired':
       return isOwn
         ? `expired at ${time(life.notAfterMs)}, and ${clock}`
-        : `has expired, or its authority has: ${clock}`;
+        : `has expired, or its CA has expired: ${clock}`;
     case 'not-yet-valid':
       return isOwn
         ? `is not valid until ${time(life.notBeforeMs)}, and ${clock}: compare the clocks`
         : `or its CA is not valid yet: ${clock}, so compare the clocks`;
     case 'wrong-use':
-      return 'was made for another use';
+      return 'was issued for another purpose';
     case 'wrong-host':
       return 'does not name this host';
     case 'other':

@@ -91,7 +91,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
         file: pending,
         was: 'this.#changes.changed(place, bytesOf(current), bytes, options.sync);\n    const stored = this.#records.write(place.partition, place.recordKey, bytes, options);',
         becomes:
-          'const dead = decodeRecord(bytes, crc32).versions.every((version) => version.value === undefined);\n    this.#changes.changed(place, bytesOf(current), dead ? undefined : bytes, options.sync);\n    const stored = dead ? this.#records.remove(place.partition, place.recordKey, options) : this.#records.write(place.partition, place.recordKey, bytes, options);',
+          'const dead = decodeRecord(bytes).versions.every((version) => version.value === undefined);\n    this.#changes.changed(place, bytesOf(current), dead ? undefined : bytes, options.sync);\n    const stored = dead ? this.#records.remove(place.partition, place.recordKey, options) : this.#records.write(place.partition, place.recordKey, bytes, options);',
       },
     ],
   },

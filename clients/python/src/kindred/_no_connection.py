@@ -15,14 +15,14 @@ _CERTIFICATE = "the certificate of the node"
 _MISCONFIGURATIONS = (
     (
         "WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG",
-        "the port speaks plain text, and not TLS: omit the tls option, or enable TLS on the node",
+        "the port uses plaintext instead of TLS: omit the tls option, or enable TLS on the node",
     ),
     (
         "unable to get (local )?issuer certificate|unable to verify the first certificate"
         "|self.signed certificate|certificate signature failure",
-        f"{_CERTIFICATE} is signed by an authority that is not trusted here: set ca to the cluster's CA",
+        f"{_CERTIFICATE} is signed by an untrusted certificate authority: set ca to the cluster's CA",
     ),
-    ("certificate has expired", f"{_CERTIFICATE} has expired, or its authority has"),
+    ("certificate has expired", f"{_CERTIFICATE} has expired, or its CA has expired"),
     (
         "certificate is not yet valid",
         f"{_CERTIFICATE} is not valid yet, or its authority is not: compare the clocks",
@@ -33,7 +33,7 @@ _MISCONFIGURATIONS = (
     ),
     (
         "unsupported certificate purpose",
-        f"{_CERTIFICATE} was made for another use, such as client authentication",
+        f"{_CERTIFICATE} was issued for another purpose, such as client authentication",
     ),
 )
 _OTHER_CAUSES = (

@@ -47,7 +47,7 @@ record NoConnection(String text, boolean misconfiguration) {
     String description = Optional.ofNullable(cause.getMessage()).orElse("");
     if (cause instanceof CertificateExpiredException) {
       return misconfiguration(
-          CERTIFICATE + "has expired, or its authority has (" + description + ")");
+          CERTIFICATE + "has expired, or its CA has expired (" + description + ")");
     }
     if (cause instanceof CertificateNotYetValidException) {
       return misconfiguration(
@@ -58,12 +58,12 @@ record NoConnection(String text, boolean misconfiguration) {
     }
     if (description.startsWith("not an SSL/TLS record")) {
       return misconfiguration(
-          "the port speaks plain text, and not TLS: remove the tls option, or enable TLS on the node");
+          "the port uses plaintext instead of TLS: remove the tls option, or enable TLS on the node");
     }
     if (description.startsWith("unable to find valid certification path")) {
       return misconfiguration(
           CERTIFICATE
-              + "is signed by an authority that is not trusted here: pass the cluster's CA"
+              + "is signed by an untrusted certificate authority: pass the cluster's CA"
               + " certificate to tls");
     }
     if (description.startsWith("No subject alternative")
@@ -74,7 +74,7 @@ record NoConnection(String text, boolean misconfiguration) {
           CERTIFICATE + "is for another host: use a hostname that it lists (" + problem + ")");
     }
     if (description.startsWith("Extended key usage does not permit")) {
-      return misconfiguration(CERTIFICATE + "was made for another use, such as that of a client");
+      return misconfiguration(CERTIFICATE + "was issued for another purpose, such as that of a client");
     }
     if (cause instanceof UnknownHostException) {
       return Optional.of(new NoConnection("the hostname cannot be resolved", false));

@@ -34,7 +34,7 @@ class NoConnectionTest {
     assertTrue(text(new IOException("not an SSL/TLS record: 00")).contains("plain text"));
     assertTrue(
         text(new IOException("unable to find valid certification path to requested target"))
-            .contains("not trusted here"));
+            .contains("untrusted certificate authority"));
     assertTrue(text(new IOException("No name matching a found")).contains("for another host"));
     assertEquals("connection refused", text(new ConnectException("Connection refused: a:1")));
     assertEquals("the hostname cannot be resolved", text(new UnknownHostException("a")));
