@@ -141,15 +141,20 @@ measuring(
   ),
 );
 
-measuring('hot-key', 'measure 1,000 clients reading one key, and the effect on other keys (2 minutes)').action(
-  (flags: CommonFlags) =>
-    withSession(flags, (session) =>
-      runHotKey(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
-    ),
+measuring(
+  'hot-key',
+  'measure 1,000 clients reading one key, and the effect on other keys (2 minutes)',
+).action((flags: CommonFlags) =>
+  withSession(flags, (session) =>
+    runHotKey(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
+  ),
 );
 
 measuring('latency', 'measure open-loop latency at fixed rates, with and without background work (3 minutes)')
-  .option('--explain', 'show what the slowest gets and puts waited for during repair and compaction (1 minute)')
+  .option(
+    '--explain',
+    'show what the slowest gets and puts waited for during repair and compaction (1 minute)',
+  )
   .option('--calm', 'with --explain, run without background work')
   .option('--keys <count>', 'with --explain, the number of keys to load first', count(50_000_000), 10_000)
   .action((flags: CommonFlags & { explain?: boolean; calm?: boolean; keys: number }) =>
@@ -237,7 +242,9 @@ measuring('scan', 'compare scans with direct engine iteration, and measure gets 
   );
 
 common(
-  program.command('overload').description('measure overload, recovery, and a client that stops reading (4 minutes)'),
+  program
+    .command('overload')
+    .description('measure overload, recovery, and a client that stops reading (4 minutes)'),
 )
   .option('--times <count>', 'offered load as a multiple of peak throughput', count(100), 5)
   .option('--seconds <count>', 'duration of the overload', count(3600), 60)
@@ -246,7 +253,9 @@ common(
   );
 
 common(
-  program.command('scale').description('measure startup time, memory and throughput on one node with many keys (10 minutes)'),
+  program
+    .command('scale')
+    .description('measure startup time, memory and throughput on one node with many keys (10 minutes)'),
 )
   .option('--keys <count>', 'number of keys', count(100_000_000), 10_000_000)
   .option('--few-keys <count>', 'number of keys to compare with', count(100_000_000), 100_000)
@@ -257,7 +266,9 @@ common(
     ),
   );
 
-common(program.command('nodes').description('measure CPU time per operation as the cluster grows (3 minutes)'))
+common(
+  program.command('nodes').description('measure CPU time per operation as the cluster grows (3 minutes)'),
+)
   .option('--counts <list>', 'cluster sizes', list(50), [3, 6, 9, 12])
   .option('--rounds <count>', 'number of rounds to take the median of', count(100), 3)
   .option('--rate <count>', 'operations per second', count(100_000), 1_000)
@@ -313,9 +324,15 @@ function measuring(name: string, description: string, options: { isDefault?: boo
 function common(command: Command): Command {
   return command
     .addOption(
-      new Option('--engine <kind>', "Kindred's storage engine").choices(['lsm', 'btree', 'memory']).default('lsm'),
+      new Option('--engine <kind>', "Kindred's storage engine")
+        .choices(['lsm', 'btree', 'memory'])
+        .default('lsm'),
     )
-    .option('--directory <path>', 'where to create the temporary directory for data and logs; must be on a disk', tmpdir())
+    .option(
+      '--directory <path>',
+      'where to create the temporary directory for data and logs; must be on a disk',
+      tmpdir(),
+    )
     .option('--keep', 'keep the temporary directory', false)
     .allowExcessArguments(false);
 }

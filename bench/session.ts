@@ -210,10 +210,10 @@ export async function withSession(
   say(describe(machine));
   try {
     process.exitCode = await work(session);
-    if (keep) say(`kept the logs and data in ${directory}`);
+    if (keep) say(`saved the logs and data in ${directory}`);
   } catch (error) {
     keep = true;
-    process.stderr.write(`${(error as Error).message}\nkept the logs and data in ${directory}\n`);
+    process.stderr.write(`${(error as Error).message}\nsaved the logs and data in ${directory}\n`);
     process.exitCode = 1;
   } finally {
     await session.stopAll();

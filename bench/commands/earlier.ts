@@ -86,7 +86,9 @@ async function hashOf(name: string): Promise<string> {
     `${name}^{commit}`,
   ]);
   if (exitCode !== 0)
-    throw new Error(`${name} is not a commit in this checkout; if the clone is shallow, run git fetch --unshallow`);
+    throw new Error(
+      `${name} is not a commit in this checkout; if the clone is shallow, run git fetch --unshallow`,
+    );
   return output.trim();
 }
 

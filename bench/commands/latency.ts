@@ -137,7 +137,8 @@ export async function peakOf(cluster: Cluster, series: Series, times: LoadTimes)
   await fillOnce(cluster, spec);
   // Extend the warm-up so that the hot code is JIT-compiled.
   const { perSecond } = await load(cluster, spec, { ...times, warmUpMs: times.warmUpMs + times.windowMs });
-  if (perSecond === 0) throw new Error(`${system} ${name}: peak throughput is 0 because the machine is too busy`);
+  if (perSecond === 0)
+    throw new Error(`${system} ${name}: peak throughput is 0 because the machine is too busy`);
   tell(`${system} ${name}: peak ${whole(perSecond)}/s`);
   return perSecond;
 }

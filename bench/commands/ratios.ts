@@ -87,7 +87,8 @@ export async function runRatios(session: Session, options: RatiosOptions): Promi
       `${name} dropped from ${committed?.[name]} to ${ratios[name]?.toFixed(3)}, which is more than ${(1 - shareMin) * 100} %`,
     );
   }
-  if (fallen.length > 0) say('If this is intended, run --write-ratios on an idle machine and commit the result.');
+  if (fallen.length > 0)
+    say('If this is intended, run --write-ratios on an idle machine and commit the result.');
   return fallen.length > 0 ? 1 : 0;
 }
 

@@ -112,7 +112,8 @@ function openLine({ mix, readLevel, writeLevel, arrivals, connections, keys, val
     throw new Error('the Cassandra driver supports only a closed loop of puts or gets with uniform keys');
   }
   const level = levels[isPut ? writeLevel : readLevel];
-  if (level === undefined) throw new Error('the Cassandra driver supports only the levels ONE, QUORUM and ALL');
+  if (level === undefined)
+    throw new Error('the Cassandra driver supports only the levels ONE, QUORUM and ALL');
   const inFlight = arrivals.inFlight * connections;
   return ['open', isPut ? 'put' : 'get', level, connections, inFlight, keys, valueBytes].join(' ');
 }

@@ -80,7 +80,9 @@ async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string
     connection.start(fields, frameMessage(new Uint8Array(0)), true, {
       data: (chunk) => chunks.push(chunk),
       end: (failure) =>
-        failure === undefined ? resolve(Buffer.concat(chunks).subarray(prefixBytes)) : reject(new Error(failure)),
+        failure === undefined
+          ? resolve(Buffer.concat(chunks).subarray(prefixBytes))
+          : reject(new Error(failure)),
     });
   });
   connection.close();

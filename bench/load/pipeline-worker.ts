@@ -163,7 +163,8 @@ class PipelineWorker implements Worker {
   #message(message: Buffer): void {
     let at = 0;
     while (at < message.length) {
-      if (message[at] !== resultsTag) throw new Error(`unexpected field tag ${message[at]} in PipelineResponse`);
+      if (message[at] !== resultsTag)
+        throw new Error(`unexpected field tag ${message[at]} in PipelineResponse`);
       const [length, from] = varint(message, at + 1);
       at = from + length;
       this.#result(message, from, at);

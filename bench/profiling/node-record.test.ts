@@ -47,7 +47,9 @@ test('blames the function that ran for most of an event-loop iteration', () => {
 });
 
 test('blames the number of frames if a dispatcher has many short callees', () => {
-  expect(names(record([onData, onData, onData, compare]))).toEqual(['queued behind other frames, in one event-loop iteration']);
+  expect(names(record([onData, onData, onData, compare]))).toEqual([
+    'queued behind other frames, in one event-loop iteration',
+  ]);
 });
 
 test('blames garbage collection regardless of what it interrupted', () => {

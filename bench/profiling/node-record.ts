@@ -88,7 +88,9 @@ function stallsOf(turn: LoopTurn, stacks: Stacks): readonly Omit<Stall, 'name'>[
 function stallName(stall: Span, collections: readonly Span[], stacks: Stacks): string {
   if (sharedMs(stall, collections) >= (stall.untilMs - stall.fromMs) * mostOfIt) return 'garbage collection';
   const blocker = stacks.blockerIn(stall);
-  return blocker === undefined ? 'queued behind other frames, in one event-loop iteration' : `event loop blocked by ${blocker}`;
+  return blocker === undefined
+    ? 'queued behind other frames, in one event-loop iteration'
+    : `event loop blocked by ${blocker}`;
 }
 
 /** Returns how much of a period is covered by `spans`, which must not overlap. */

@@ -28,8 +28,7 @@ const filesShown = 20;
 /** Lists the hottest functions and files in the last `lastMs` of the profile in `directory`, followed by the profile's path. */
 export async function profileText(directory: string, options: { readonly lastMs: number }): Promise<string> {
   const name = (await readdir(directory)).find((each) => each.endsWith('.cpuprofile'));
-  if (name === undefined)
-    throw new Error(`no .cpuprofile in ${directory}; the node did not stop cleanly`);
+  if (name === undefined) throw new Error(`no .cpuprofile in ${directory}; the node did not stop cleanly`);
   const path = join(directory, name);
   const profile = JSON.parse(await readFile(path, 'utf8')) as CpuProfile;
   const frames = new Map(profile.nodes.map((node) => [node.id, node.callFrame]));

@@ -100,8 +100,7 @@ export async function runReport(session: Session, { minutes }: ReportOptions): P
       worst = 1;
     }
   }
-  for (const name of leftOut)
-    say(`skipped ${name}; the report shows its latest results, if any`);
+  for (const name of leftOut) say(`skipped ${name}; the report shows its latest results, if any`);
   await renderReport();
   return worst;
 }

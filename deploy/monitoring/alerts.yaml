@@ -136,7 +136,7 @@ groups:
           summary: "{{ $labels.instance }} has not synced with {{ $labels.peer }} for {{ $value | humanizeDuration }}."
           description: >-
             This is normal while a node rebuilds an empty disk or catches up after a long absence. `kindred repair --watch` shows the
-            progress. Otherwise, search both nodes' logs for `comparing with`. See docs/operating/monitoring.md.
+            progress. Otherwise, search both nodes' logs for `anti-entropy with`. See docs/operating/monitoring.md.
 
       - alert: KindredTombstonesOverdue
         expr: kindred_tombstones{state="overdue"} > 0

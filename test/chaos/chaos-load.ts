@@ -225,9 +225,7 @@ export class ChaosLoad {
 
   readonly #noteSenseless = (error: unknown): void => {
     const atMs = Math.round(this.#nowMs());
-    this.#senseless.push(
-      `invalid response at ${atMs} ms: ${error instanceof Error ? error.message : error}`,
-    );
+    this.#senseless.push(`invalid response at ${atMs} ms: ${error instanceof Error ? error.message : error}`);
   };
 
   /**

@@ -19,7 +19,7 @@ export const diskFaults: readonly FaultKind[] = [
       const disk = world.cluster.smallDisk(victim);
       world.tell(`the disk of n${victim + 1} is full`);
       disk.fill();
-      await expectFailStop(world, victim, /Make room on the disk/);
+      await expectFailStop(world, victim, /Free up disk space/);
       await world.sleep(world.faultMs);
       return async () => {
         disk.makeRoom();
@@ -42,7 +42,7 @@ export const diskFaults: readonly FaultKind[] = [
       );
       const pid = world.cluster.node(victim).pid as number;
       const tracer = await failFsync(world.cluster.directory, pid, which);
-      await expectFailStop(world, victim, /Look at the disk/);
+      await expectFailStop(world, victim, /Check the disk/);
       await world.sleep(world.faultMs);
       return async () => {
         await tracer[Symbol.asyncDispose]();

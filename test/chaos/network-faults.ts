@@ -36,8 +36,7 @@ export const networkFaults: readonly FaultKind[] = [
   {
     ...common,
     name: 'partition-moving',
-    describes:
-      'a new partition every 1 to 5 s (two-way, one-way or single links), with no pause in between',
+    describes: 'a new partition every 1 to 5 s (two-way, one-way or single links), with no pause in between',
     async inject(world) {
       while (!world.over()) {
         const [few, many] = groups(world);

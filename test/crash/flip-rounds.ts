@@ -143,7 +143,7 @@ class FlipRun {
     result.starts++;
     victim.start();
     let outcome = await startOf(victim);
-    const tailDropped = /half-written batch/.test(victim.log);
+    const tailDropped = /partially written batch/.test(victim.log);
     if (tailDropped) {
       result.tailDropped++;
       outcome = await this.#startAsAnother(victim, outcome);
@@ -162,7 +162,7 @@ class FlipRun {
   async #startAsAnother(victim: RealNode, outcome: string): Promise<string> {
     // This rejects if the node exits, which is checked below.
     await this.#cluster.ready().catch(() => undefined);
-    if (!/put back to an earlier state/.test(victim.log)) return outcome;
+    if (!/was rolled back/.test(victim.log)) return outcome;
     const code = await victim.exited;
     if (code !== SERVER_EXIT.storage) this.#wrong(`the node exited with ${code} after its peers rejected it`);
     victim.start();
@@ -199,7 +199,8 @@ class FlipRun {
         absent = true;
       } else if (this.#check(known, view.versions, tailDropped, 'holds') === 'older') result.older++;
       const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ONE);
-      if (!(absent && versions.length === 0)) this.#check(known, versions, tailDropped, 'a read at ONE returned');
+      if (!(absent && versions.length === 0))
+        this.#check(known, versions, tailDropped, 'a read at ONE returned');
     });
     if (result.damaged + result.absent + result.older === before) result.sound++;
   }

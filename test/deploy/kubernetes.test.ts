@@ -105,7 +105,7 @@ class Namespace {
 
   async awaitWaiting(id: string): Promise<void> {
     const status = () => this.sh('kindred cluster status');
-    await eventually(async () => this.#expect(await status()).toContain(`${id} waits to be added`));
+    await eventually(async () => this.#expect(await status()).toContain(`${id} is waiting to join`));
   }
 
   /** Runs `action`, and returns the members whose pods it replaced. */

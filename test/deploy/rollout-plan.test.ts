@@ -63,7 +63,7 @@ test.each<[string, readonly PodState[], readonly PeerView[], Step]>([
     { kind: 'delete', pod: 'b' },
   ],
   [
-    'ignores a pod that waits to be added',
+    'ignores a pod that is waiting to be added',
     [pod('a'), pod('b'), pod('c'), waiting],
     allUp,
     { kind: 'evict', pod: 'c' },

@@ -79,12 +79,7 @@ async function absence(
     byHints
       ? atMost('keys repaired by anti-entropy', repaired, 0, '', 0)
       : atLeast('keys repaired by anti-entropy', repaired, count / nodes, ''),
-    atMost(
-      'time from restart until all replicas were in sync',
-      levelMs / 1000,
-      levelWithinMs / 1000,
-      's',
-    ),
+    atMost('time from restart until all replicas were in sync', levelMs / 1000, levelWithinMs / 1000, 's'),
   ];
 }
 

@@ -60,12 +60,7 @@ export const emptiedDisk: Campaign = {
     const gone = await countGone(reader, keys);
     const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
     return [
-      atLeast(
-        'operations completed',
-        operations,
-        respondedShareMin * operationsPerSecond * seconds,
-        '',
-      ),
+      atLeast('operations completed', operations, respondedShareMin * operationsPerSecond * seconds, ''),
       atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
       atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's'),
       atMost('sampled keys missing from the new store when it votes', lacking, 0, '', 0),

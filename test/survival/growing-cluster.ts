@@ -135,7 +135,8 @@ export class GrowingCluster {
     if (goes !== undefined) this.#leave(goes);
     const planned = plan.members.find(({ id }) => id === node.id);
     const copies = goes === undefined ? planned?.copiesAfter : planned?.copiesBefore;
-    if (copies === undefined) throw new Error(`the plan does not include ${node.id}: ${JSON.stringify(plan)}`);
+    if (copies === undefined)
+      throw new Error(`the plan does not include ${node.id}: ${JSON.stringify(plan)}`);
     const partitions = await this.#partitions();
     const moved = records + (await repaired()) - repairedBefore;
     return { name, touchedMs, appliedMs, endedMs, bothMs, share: copies / partitions, moved };

@@ -82,9 +82,7 @@ export class GrowingWorld {
     this.#peak = peak + checked;
     const busy = await this.#keepBusy(part);
     say(`the peak is ${Math.round(this.#peak)} operations/s`);
-    say(
-      `${Math.round(this.#perSecond)} operations/s keep ${Math.round(100 * busy)} % of the cores busy`,
-    );
+    say(`${Math.round(this.#perSecond)} operations/s keep ${Math.round(100 * busy)} % of the cores busy`);
   }
 
   /**
@@ -123,7 +121,8 @@ export class GrowingWorld {
     say(`checking the histories of ${this.checked.keys} keys`);
     const findings = await this.checked.check();
     const { lost, untrue, other } = findings;
-    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`VIOLATION: ${sentence}`);
+    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax))
+      say(`VIOLATION: ${sentence}`);
     const records = keys + this.checked.keys;
     return [
       shown('peak throughput', this.#peak, 'operations/s'),

@@ -67,7 +67,13 @@ export const histories: Campaign = {
       atLeast('writes that were applied', applied, attempts.length / 10, ''),
       shown('rounds of all five faults', roundsDone),
       atMost('violations', violations.length, 0, '', 0),
-      atMost('histories with an inconclusive check', undecided, undecidedShareMax * races * keysOfRace, '', 0),
+      atMost(
+        'histories with an inconclusive check',
+        undecided,
+        undecidedShareMax * races * keysOfRace,
+        '',
+        0,
+      ),
     ];
   },
 };

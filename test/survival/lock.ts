@@ -34,7 +34,11 @@ export const lock: Campaign = {
     try {
       for (let round = 0; round < rounds; round++) {
         await waitFor('a client acquires the lock', takenWithinMs, resource.stopNextHolder());
-        await waitFor('another client acquires the lock', ttlMs + takenWithinMs, async () => resource.isStoppedOutbid);
+        await waitFor(
+          'another client acquires the lock',
+          ttlMs + takenWithinMs,
+          async () => resource.isStoppedOutbid,
+        );
         resource.stopped?.kill('SIGCONT');
         await waitFor('the former holder writes', takenWithinMs, async () => resource.stopped === undefined);
       }

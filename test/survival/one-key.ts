@@ -74,10 +74,7 @@ export const oneKey: Campaign = {
     return [
       shown('keys', count),
       shown('time to load the keys', loadSeconds, 's', 1),
-      shown(
-        'the key differed after the restart',
-        differed === 1 ? 'yes' : 'no, already repaired',
-      ),
+      shown('the key differed after the restart', differed === 1 ? 'yes' : 'no, already repaired'),
       shown('time from restart until the repair', levelMs / 1000, 's', 1),
       shown('keys repaired by anti-entropy', await repairs(cluster)),
       ...perPair.map((bytes, index) =>

@@ -67,18 +67,15 @@ export const partition: Campaign = {
     await untilLevel(cluster.nodes, keys, awaitedMs);
     const levelMs = await clock.stop();
     const repaired = (await cluster.sum('kindred_comparison_repaired_keys_total')) - repairedBefore;
-    say(`all replicas were in sync after ${(levelMs / 1000).toFixed(1)} s; waiting for five more rounds of anti-entropy`);
+    say(
+      `all replicas were in sync after ${(levelMs / 1000).toFixed(1)} s; waiting for five more rounds of anti-entropy`,
+    );
     const quiet = await roundsOfExchanges(cluster);
     return [
       shown('partition', partitionMs / 1000, 's', 1),
       shown('keys written on both sides', count),
       atLeast('keys repaired by anti-entropy', repaired, count, ''),
-      atMost(
-        'time from healing until all replicas were in sync',
-        levelMs / 1000,
-        levelWithinMs / 1000,
-        's',
-      ),
+      atMost('time from healing until all replicas were in sync', levelMs / 1000, levelWithinMs / 1000, 's'),
       shown('exchanges in the next five rounds', quiet.comparisons),
       atMost('keys repaired in the next five rounds', quiet.repaired, 0, '', 0),
     ];

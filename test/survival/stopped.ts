@@ -38,7 +38,8 @@ export const stopped: Campaign = {
     await cluster.allUp(60_000);
     say('final reads at ALL through every node');
     const { lost, untrue, other } = await load.check();
-    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`VIOLATION: ${sentence}`);
+    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax))
+      say(`VIOLATION: ${sentence}`);
     const { acknowledged, unknown, notApplied, readsDone } = load.counts;
     return [
       shown('pauses', rounds),

@@ -131,7 +131,9 @@ export async function waitFor(
       last = error;
     }
     if (performance.now() - fromMs > withinMs) {
-      throw new Error(`timed out after ${Math.round(withinMs / 1000)} s waiting until ${what}`, { cause: last });
+      throw new Error(`timed out after ${Math.round(withinMs / 1000)} s waiting until ${what}`, {
+        cause: last,
+      });
     }
     await pause(askAgainMs);
   }

@@ -22,7 +22,10 @@ export const underLoad: Campaign = {
   async run(options) {
     const yielding = await handOver(options, 0.05);
     const unyielding = await handOver(options, 1);
-    return [...figuresOf('background work yields', yielding), ...figuresOf('background work does not yield', unyielding)];
+    return [
+      ...figuresOf('background work yields', yielding),
+      ...figuresOf('background work does not yield', unyielding),
+    ];
   },
 };
 

@@ -83,7 +83,13 @@ export const watch: Campaign = {
       atMost('keys that differ from a scan', different, 0, '', 0),
       shown('changes written to overflow the log', forgotten),
       atLeast('gaps after the overflow', follower.gaps - gaps, 1, ''),
-      atMost('keys that differ from a scan after the overflow', await follower.differences(cluster.nodes), 0, '', 0),
+      atMost(
+        'keys that differ from a scan after the overflow',
+        await follower.differences(cluster.nodes),
+        0,
+        '',
+        0,
+      ),
     ];
   },
 };
