@@ -83,7 +83,8 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
     .placementFor(stableOwnerClass(3))
     .ownedPartitions(leaving)
     .find((id) => !first.layout.placementFor(stableOwnerClass(3)).isReplica(id, first.layout.self.id));
-  if (gained === undefined) throw new Error('the first node already replicates every partition of the last node');
+  if (gained === undefined)
+    throw new Error('the first node already replicates every partition of the last node');
   await last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
 
   adopt(first, 'copy');

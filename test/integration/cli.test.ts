@@ -379,17 +379,14 @@ describe('process lifecycle', { tags: 'slow' }, () => {
   test.each([
     ['--set', 'timeouts.nonsense=1', 'there is no field timeouts.nonsense'],
     ['--log-level', 'loud', 'log.level'],
-    ['--data', 'x', '--ephemeral and --data are both given'],
-  ])(
-    'rejects invalid settings before starting any node: %s %s',
-    async (flag, value, message) => {
-      const base = await freePortBase(3);
-      const dev = start(['dev', '--port-base', String(base), '--ephemeral', flag, value]);
-      expect(await dev.ended).toBe(2);
-      expect(dev.output).toContain(message);
-      expect(dev.output).not.toContain('has ended');
-    },
-  );
+    ['--data', 'x', '--ephemeral and --data cannot be used together'],
+  ])('rejects invalid settings before starting any node: %s %s', async (flag, value, message) => {
+    const base = await freePortBase(3);
+    const dev = start(['dev', '--port-base', String(base), '--ephemeral', flag, value]);
+    expect(await dev.ended).toBe(2);
+    expect(dev.output).toContain(message);
+    expect(dev.output).not.toContain('has ended');
+  });
 
   test('dev exits with the code of the node that failed to start', async () => {
     const base = await freePortBase(1);

@@ -69,7 +69,7 @@ test('keys stay intact and readable while the replication factor changes from on
     }
   })();
   const told = await kindred(n3, 'bucket', 'update', 'default', '--replication', '3', '--watch');
-  expect(told).toMatch(/^map \d+: the change is done/);
+  expect(told).toMatch(/^map version \d+: the change is done/);
   writing = false;
   await client;
 

@@ -66,7 +66,7 @@ test('dev starts again after an interrupted add, and after its founder was remov
   expect(second.lines).toContain('Kindred is ready: 2 nodes.');
   await expect
     .poll(() => type(second, 'cluster status', /^cluster dev|^error/), { timeout: 60_000, interval: 500 })
-    .toMatch(/is done|no change is in progress/);
+    .toMatch(/is done|no change is under way/);
   const plan = await type(second, 'cluster plan --remove n1', /^plan |^error/);
   await type(second, `cluster apply ${/^plan (\w+)/.exec(plan)?.[1]}`, /^n1 has ended: exit code 0/);
   await second.end('SIGTERM');

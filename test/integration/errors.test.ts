@@ -269,7 +269,7 @@ test('errors for replicas that hang, fail or are down', async () => {
 test.each([
   ['disk-full', 'DISK_FULL', 'RESOURCE_EXHAUSTED'],
   ['io-error', 'STORAGE_FAILED', 'UNAVAILABLE'],
-] as const)("errors for a failed local disk: %s", async (code, reason, rejected) => {
+] as const)('errors for a failed local disk: %s', async (code, reason, rejected) => {
   const [n1] = await start(1);
   const { keyValue } = n1.clients;
   await keyValue.put({ key, value });

@@ -72,7 +72,7 @@ function recordsOf(exported: string): readonly string[] {
 
 test('records are unchanged after an export, an import into another cluster and a second export', async () => {
   const exported = await run(from, ['export']);
-  expect(exported.err).toBe(`exported ${plainKeys + 5} records of bucket default\n`);
+  expect(exported.err).toBe(`exported ${plainKeys + 5} records from bucket default\n`);
   expect(exported.code).toBe(0);
   const lines = recordsOf(exported.out);
   expect(lines).toHaveLength(plainKeys + 5);
@@ -100,7 +100,7 @@ test('records are unchanged after an export, an import into another cluster and 
   expect((await run(to, ['resolve', 'raced', '--pick', 'latest'])).code).toBe(0);
   expect((await run(to, ['get', 'raced'])).out).toBe('blue');
   const again = await run(to, ['import'], exported.out);
-  expect(again.err).toContain(`imported 305 records, already there: 305`);
+  expect(again.err).toContain('imported 305 records (305 already present)');
   expect((await run(to, ['get', 'raced'])).out).toBe('blue');
   expect((await run(to, ['get', 'page'])).out).toContain('7');
 });
@@ -117,7 +117,7 @@ test('exports work with gzip, jq and split', async () => {
   const tools = `gunzip < ${file} | jq -c . | split -l 50 - ${directory}/part- && cat ${directory}/part-*`;
   const text = execFileSync('bash', ['-c', tools], { encoding: 'utf8' });
   expect((await run(to, ['import'], text)).code).toBe(0);
-  expect((await run(to, ['import', file])).err).toContain('imported 111 records, already there: 111');
+  expect((await run(to, ['import', file])).err).toContain('imported 111 records (111 already present)');
   const keys = execFileSync('bash', ['-c', `gunzip < ${file} | jq -r 'select(.key) | .key.key | @base64d'`]);
   expect(keys.toString().split('\n')).toContain('plain-123');
 });
@@ -207,11 +207,13 @@ test('restores all buckets into a smaller cluster, and one bucket under a new na
     ],
   });
   expect((await run(from, ['backup', folder])).err).toContain('choose another directory');
-  expect((await run(to, ['restore', folder, '--check'])).out).toContain('good: 308 records of local');
+  expect((await run(to, ['restore', folder, '--check'])).out).toContain(
+    'the backup is valid: 308 records from cluster local',
+  );
 
   const restored = await run(to, ['restore', folder]);
-  expect(restored.out).toContain('last: 1 record, already there: 0');
-  expect(restored.err).toContain('bucket last had 3 copies');
+  expect(restored.out).toContain('last: 1 record, 0 already present');
+  expect(restored.err).toContain('bucket last had a replication factor of 3');
   expect(restored.code).toBe(0);
   expect((await run(to, ['get', 'a', '--bucket', 'last'])).out).toBe('last');
   expect((await run(to, ['get', 'a', '--bucket', 'exact'])).out).toBe('exact');

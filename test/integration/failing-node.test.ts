@@ -57,7 +57,9 @@ for (const engine of ['lsm', 'btree'] as const) {
     await acknowledgedMore(writers, 50);
     fill(join(disk.path, 'filler'));
     // Writes to already allocated pages may still succeed, and they are durable.
-    await until(async () => victim.log.includes('the disk failed, so the node no longer acknowledges writes'));
+    await until(async () =>
+      victim.log.includes('the disk failed, so the node no longer acknowledges writes'),
+    );
     await expectFailStop(victim, others, writers, /no space left|disk-full/i, 'Free up disk space');
 
     // While the disk is full, the node fails to start and logs the same advice.
@@ -199,7 +201,7 @@ async function expectFailStop(
   expect(needsAll.untruths).toEqual([]);
   expect(victim.log).toMatch(reason);
   expect(victim.log).toContain(advice);
-  expect(victim.log).toContain('the node has failed and stops');
+  expect(victim.log).toContain('the node failed and is stopping');
   for (const node of others) expect(await Promise.race([node.exited, 'running'])).toBe('running');
 }
 

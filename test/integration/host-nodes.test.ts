@@ -104,9 +104,7 @@ test('two hosts with two nodes each: spreads replicas across hosts, restarts a k
 
   const pid = processOf(one, 'n2') as number;
   process.kill(pid, 'SIGKILL');
-  await expect
-    .poll(() => one.output, retryBudget)
-    .toContain('n2 has ended (signal SIGKILL); it is started again');
+  await expect.poll(() => one.output, retryBudget).toContain('n2 exited (signal SIGKILL); restarting it');
   await expect.poll(() => processOf(one, 'n2'), retryBudget).toBeDefined();
   expect(processOf(one, 'n2')).not.toBe(pid);
   await expect.poll(() => isReady(http[1] as number), retryBudget).toBe(true);
@@ -128,8 +126,10 @@ test('rejects invalid node lists before starting any node', async () => {
     return host.output;
   };
   expect(await rejected('--nodes', 'n1,n2')).toContain('must share a zone');
-  expect(await rejected('--nodes', 'n1,n1')).toContain('name each node once');
-  expect(await rejected('--nodes', 'n1', '--node', 'n1')).toContain('choose one');
+  expect(await rejected('--nodes', 'n1,n1')).toContain('list each node once');
+  expect(await rejected('--nodes', 'n1', '--node', 'n1')).toContain(
+    '--node and --nodes cannot be used together',
+  );
   expect(await rejected('--nodes', 'n9')).toContain('n9');
 });
 
@@ -139,7 +139,7 @@ test('a host whose nodes fail to start exits with their exit code', async () => 
   await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
   const second = new Host('--config', file, '--nodes', 'n1');
   expect(await second.ended).toBe(3);
-  expect(second.output).toContain('is not started again');
+  expect(second.output).toContain('will not be restarted');
   expect(await first.end('SIGTERM')).toBe(0);
 });
 

@@ -79,14 +79,14 @@ test('a plain export can be imported again, and reports the keys that it omits',
   for (const color of ['red', 'blue']) await put({ key: Buffer.from('raced') }, color, { causality });
 
   const partial = await run('export source --format jsonl');
-  expect([partial.code, partial.err]).toEqual([5, expect.stringContaining('left out "raced" (siblings)')]);
+  expect([partial.code, partial.err]).toEqual([5, expect.stringContaining('skipped "raced" (siblings)')]);
   const whole = await run('export source --format jsonl --on-conflict latest');
   expect([whole.code, whole.out]).toEqual([0, expect.stringContaining('{"key":"raced","value":"blue"}')]);
   expect((await run('import -b copy', whole.out)).err).toContain('imported 4 rows');
   expect(await exported('copy --format jsonl')).toEqual(whole.out.trimEnd().split('\n').sort());
 
   const csv = await run('export copy --format csv');
-  expect([csv.code, csv.err]).toEqual([1, expect.stringContaining('left out 0xff (binary)')]);
+  expect([csv.code, csv.err]).toEqual([1, expect.stringContaining('skipped 0xff (binary)')]);
   const withoutGroup = (await exported('copy --format jsonl')).filter((line) => !line.includes('"keyGroup"'));
   await run('import -b table', csv.out);
   expect(await exported('table --format jsonl')).toEqual(

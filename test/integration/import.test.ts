@@ -162,7 +162,7 @@ test('converts records for a bucket with a different conflict policy where possi
 
   const { merged, failures } = await imported(to, into(siblings, 'exact'), into(plain, 'exact'));
   expect(merged).toBe(1);
-  expect(failures[0]?.status?.message).toContain('resolve them');
+  expect(failures[0]?.status?.message).toContain('resolve the conflict in the source');
   expect(await textsOf(to, 'plain', 'exact')).toEqual(['green']);
   expect(await imported(to, into(plain, 'exact'))).toMatchObject({ merged: 1, contained: 1, kept: 0 });
   const { versions } = await first(to).clients.keyValue.get({ key: key('plain', 'exact') });

@@ -150,7 +150,9 @@ test('a node is alive but not ready while it opens its store or waits for peers'
   expect(await probe('/healthz')).toBe('200 alive');
   expect(await probe('/readyz')).toBe('503 not ready: the node is opening its store');
   opened.resolve(new ControlledEngine());
-  await vi.waitUntil(async () => (await probe('/readyz')).includes('is waiting for a response from its peers'));
+  await vi.waitUntil(async () =>
+    (await probe('/readyz')).includes('is waiting for a response from its peers'),
+  );
   expect(await probe('/healthz')).toBe('200 alive');
   network.cut(7502);
   await expect(starting).rejects.toThrow('finished waiting');

@@ -97,10 +97,7 @@ const warnOfTwo = ['--set', 'buckets=[{name: default, siblings_warn: 2}]'];
 
 test.each([
   ['one node, JSON', (member: string) => ['server', '--member', member, '--log-format', 'json']],
-  [
-    'one node, pretty',
-    (member: string) => ['server', '--member', member, '--log-format', 'pretty'],
-  ],
+  ['one node, pretty', (member: string) => ['server', '--member', member, '--log-format', 'pretty']],
   ['several nodes per host', (member: string) => ['server', '--nodes', 'n1', '--member', `${member}/host`]],
   ['dev', (_: string, base: number) => ['dev', '--nodes', '1', '--port-base', `${base}`, '--ephemeral']],
 ])('keeps serving while the log reader stalls, disconnects and reconnects: %s', async (name, argumentsOf) => {

@@ -55,12 +55,15 @@ async function start(
   return parts;
 }
 
-test.each([1, 3])('a cluster of %i adopts a format that all nodes support, and then writes it', async (count) => {
-  for (let number = 1; number <= count; number++) await start(number, count, 2);
-  const formats = (): number[][] =>
-    nodes.map(({ store }) => [store.identity.format, store.identity.writtenFormat]);
-  await expect.poll(formats).toEqual(nodes.map(() => [2, 2]));
-});
+test.each([1, 3])(
+  'a cluster of %i adopts a format that all nodes support, and then writes it',
+  async (count) => {
+    for (let number = 1; number <= count; number++) await start(number, count, 2);
+    const formats = (): number[][] =>
+      nodes.map(({ store }) => [store.identity.format, store.identity.writtenFormat]);
+    await expect.poll(formats).toEqual(nodes.map(() => [2, 2]));
+  },
+);
 
 test('a node that adopts the format of a peer disconnects from peers that cannot read it', async () => {
   const empty = await start(1, 3, 2);

@@ -151,7 +151,10 @@ test('two sides that declared each other lost reject each other, keep running an
   const maps = [n1, n2].map(({ layout }) => layout.map);
   expect(maps.map(({ number }) => number)).toEqual([2_000_000, 2_000_001]);
   mend(network);
-  await vi.waitUntil(() => [n1, n2].every(({ logged }) => /handshake with n\d was rejected/.test(logged())), retryBudget);
+  await vi.waitUntil(
+    () => [n1, n2].every(({ logged }) => /handshake with n\d was rejected/.test(logged())),
+    retryBudget,
+  );
   network.ended.length = 0;
   // Wait until each node has rejected the other's handshake, and n1 has fetched the newer map.
   const heard = ['control 7501', 'control 7502', 'joining 7502'];

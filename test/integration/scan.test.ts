@@ -58,20 +58,23 @@ function keysOf(responses: readonly ScanResponse[]): string[] {
 const names = (count: number, prefix = 'k'): string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
-test.each(['rows', 'last', 'locks', 'single'])('returns every key of a bucket exactly once: %s', async (bucket) => {
-  const keys = names(300);
-  await put(bucket, keys);
-  await node(0).delete({ key: { bucket, key: Buffer.from('k7') } });
-  const left = keys.filter((key) => key !== 'k7').sort();
-  for (const through of [0, 1, 2]) {
-    const responses = await scan({ range: { bucket } }, through);
-    expect(keysOf(responses).sort()).toEqual(left);
-    expect(responses.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
-  }
-  const counted = await scan({ range: { bucket }, content: Content.CONTENT_COUNT });
-  expect(keysOf(counted)).toEqual([]);
-  expect(counted.at(-1)).toMatchObject({ done: true, progress: { rows: 299 } });
-});
+test.each(['rows', 'last', 'locks', 'single'])(
+  'returns every key of a bucket exactly once: %s',
+  async (bucket) => {
+    const keys = names(300);
+    await put(bucket, keys);
+    await node(0).delete({ key: { bucket, key: Buffer.from('k7') } });
+    const left = keys.filter((key) => key !== 'k7').sort();
+    for (const through of [0, 1, 2]) {
+      const responses = await scan({ range: { bucket } }, through);
+      expect(keysOf(responses).sort()).toEqual(left);
+      expect(responses.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
+    }
+    const counted = await scan({ range: { bucket }, content: Content.CONTENT_COUNT });
+    expect(keysOf(counted)).toEqual([]);
+    expect(counted.at(-1)).toMatchObject({ done: true, progress: { rows: 299 } });
+  },
+);
 
 test('a row with versions matches the response of Get', async () => {
   await put('rows', ['v/1', 'v/2']);
@@ -199,40 +202,43 @@ async function drain(request: Request, options: Parameters<KeyValueServiceClient
   for await (const _ of node(0).scan(request, options));
 }
 
-test.each(['rows', 'last', 'locks'])('stores the keys of a group in one partition, in order: %s', async (bucket) => {
-  const group = Buffer.from('user/7');
-  const key = (name: string) => ({ bucket, group, groupKey: Buffer.from(name) });
-  const all = names(30, 'g');
-  await Promise.all(all.map((name, at) => node(at).put({ key: key(name), value: value(name) })));
-  await node(0).put({ key: { bucket, key: Buffer.from('g1') }, value: value('without') });
-  expect((await node(1).get({ key: key('g1') })).versions[0]?.body).toMatchObject({ value: value('g1') });
-  const [{ clients }] = cluster.nodes as [(typeof cluster.nodes)[0]];
-  const placed = await Promise.all(
-    all.slice(0, 5).map((name) => clients.topology.locate({ key: key(name) })),
-  );
-  expect(new Set(placed.map(({ token }) => token)).size).toBe(1);
-
-  const found = async (request: Request): Promise<string[]> => {
-    const rows = (await scan({ ...request, range: { bucket, ...request.range } }, 2)).flatMap(
-      (response) => response.rows,
+test.each(['rows', 'last', 'locks'])(
+  'stores the keys of a group in one partition, in order: %s',
+  async (bucket) => {
+    const group = Buffer.from('user/7');
+    const key = (name: string) => ({ bucket, group, groupKey: Buffer.from(name) });
+    const all = names(30, 'g');
+    await Promise.all(all.map((name, at) => node(at).put({ key: key(name), value: value(name) })));
+    await node(0).put({ key: { bucket, key: Buffer.from('g1') }, value: value('without') });
+    expect((await node(1).get({ key: key('g1') })).versions[0]?.body).toMatchObject({ value: value('g1') });
+    const [{ clients }] = cluster.nodes as [(typeof cluster.nodes)[0]];
+    const placed = await Promise.all(
+      all.slice(0, 5).map((name) => clients.topology.locate({ key: key(name) })),
     );
-    return rows.map((row) => Buffer.from(row.key?.groupKey ?? row.key?.key ?? []).toString());
-  };
-  expect(await found({ range: { group } })).toEqual([...all].sort());
-  expect(await found({ range: { group, start: Buffer.from('g2') }, limit: 2 })).toEqual(['g2', 'g20']);
-  expect(await found({ range: { group }, reverse: true })).toEqual([...all].sort().reverse());
-  expect(await found({ range: { group, end: Buffer.from('g2') }, reverse: true, limit: 2 })).toEqual([
-    'g19',
-    'g18',
-  ]);
-  expect(await found({ range: { group: Buffer.alloc(0), prefix: Buffer.from('g') } })).toEqual(['g1']);
-  expect((await found({})).filter((name) => name === 'g1')).toHaveLength(2);
-  const [first] = await scan({ range: { bucket, group }, limit: 3 });
-  const rest = await scan(
-    { range: { bucket, group }, resumeToken: first?.resumeToken ?? Buffer.alloc(0) },
-    1,
-  );
-  expect(rest.flatMap(({ rows }) => rows)).toHaveLength(27);
-  const resumeToken = rest.at(-1)?.resumeToken ?? Buffer.alloc(0);
-  expect(await scan({ range: { bucket, group }, resumeToken })).toMatchObject([{ rows: [], done: true }]);
-});
+    expect(new Set(placed.map(({ token }) => token)).size).toBe(1);
+
+    const found = async (request: Request): Promise<string[]> => {
+      const rows = (await scan({ ...request, range: { bucket, ...request.range } }, 2)).flatMap(
+        (response) => response.rows,
+      );
+      return rows.map((row) => Buffer.from(row.key?.groupKey ?? row.key?.key ?? []).toString());
+    };
+    expect(await found({ range: { group } })).toEqual([...all].sort());
+    expect(await found({ range: { group, start: Buffer.from('g2') }, limit: 2 })).toEqual(['g2', 'g20']);
+    expect(await found({ range: { group }, reverse: true })).toEqual([...all].sort().reverse());
+    expect(await found({ range: { group, end: Buffer.from('g2') }, reverse: true, limit: 2 })).toEqual([
+      'g19',
+      'g18',
+    ]);
+    expect(await found({ range: { group: Buffer.alloc(0), prefix: Buffer.from('g') } })).toEqual(['g1']);
+    expect((await found({})).filter((name) => name === 'g1')).toHaveLength(2);
+    const [first] = await scan({ range: { bucket, group }, limit: 3 });
+    const rest = await scan(
+      { range: { bucket, group }, resumeToken: first?.resumeToken ?? Buffer.alloc(0) },
+      1,
+    );
+    expect(rest.flatMap(({ rows }) => rows)).toHaveLength(27);
+    const resumeToken = rest.at(-1)?.resumeToken ?? Buffer.alloc(0);
+    expect(await scan({ range: { bucket, group }, resumeToken })).toMatchObject([{ rows: [], done: true }]);
+  },
+);

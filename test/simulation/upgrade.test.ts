@@ -56,7 +56,9 @@ test('adopts a new storage format once every node supports it, and then rejects 
     },
   );
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-  const taken = told.filter(({ text }) => text.includes(`upgrading the store to storage format ${nextFormat}`));
+  const taken = told.filter(({ text }) =>
+    text.includes(`upgrading the store to storage format ${nextFormat}`),
+  );
   expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
   for (const { atMs } of taken) expect(atMs).toBeGreaterThan(lastMs);
   const rejected = told.filter(
@@ -91,7 +93,9 @@ test('a node that was down can return on its old release after its peers have up
   );
   expect(
     told.filter(
-      (text) => text.includes(`upgrading the store to storage format ${nextFormat}`) || /handshake with \S+ was rejected/.test(text),
+      (text) =>
+        text.includes(`upgrading the store to storage format ${nextFormat}`) ||
+        /handshake with \S+ was rejected/.test(text),
     ),
   ).toEqual([]);
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
