@@ -74,7 +74,8 @@ record NoConnection(String text, boolean misconfiguration) {
           CERTIFICATE + "is for another host: use a hostname that it lists (" + problem + ")");
     }
     if (description.startsWith("Extended key usage does not permit")) {
-      return misconfiguration(CERTIFICATE + "was issued for another purpose, such as that of a client");
+      return misconfiguration(
+          CERTIFICATE + "was issued for another purpose, such as that of a client");
     }
     if (cause instanceof UnknownHostException) {
       return Optional.of(new NoConnection("the hostname cannot be resolved", false));
