@@ -59,8 +59,8 @@ export class StoreCatchUp {
   /** The replication factors of the linearizable buckets. */
   get #copies(): ReadonlySet<number> {
     const { buckets } = this.#deps.map().present;
-    const agreed = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
-    return new Set(agreed.map(({ replication }) => replication));
+    const linearizable = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
+    return new Set(linearizable.map(({ replication }) => replication));
   }
 
   /**

@@ -16,7 +16,7 @@ import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from 
 export interface PlacedRecordsDependencies {
   readonly replica: Replica;
   /** The records of linearizable buckets. */
-  readonly agreed: Pick<LinearizableRecords, 'take'>;
+  readonly acceptor: Pick<LinearizableRecords, 'take'>;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly hash64: Hash64;
   readonly partitions: number;
@@ -99,7 +99,7 @@ export class PlacedRecords {
 
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
     const place = { recordKey, partition, replication: bucket.replication };
-    const { outcome, stored } = this.#deps.agreed.take(place, record);
+    const { outcome, stored } = this.#deps.acceptor.take(place, record);
     // As with a corrupt record, the sender must consult another node, which in this case is the leader.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };

@@ -65,14 +65,14 @@ test('joining pages of any length yields every key once, in order, and reports w
         const keys = [...new Set(held.flatMap((replica) => Object.keys(replica).map(Number)))].sort((a, b) =>
           up ? a - b : b - a,
         );
-        expect(found).toEqual(keys.map((key) => [key, duplicate(held.map((replica) => replica[key]))]));
+        expect(found).toEqual(keys.map((key) => [key, reference(held.map((replica) => replica[key]))]));
       },
     ),
   );
 });
 
 /** Returns the reference result for one key, given its digests on all replicas. */
-function duplicate(digests: readonly (number | undefined)[]): string {
+function reference(digests: readonly (number | undefined)[]): string {
   const held = digests.filter((digest) => digest !== undefined);
   if (held.length === digests.length && held.every((digest) => digest === held[0] && digest < 3))
     return 'equal';

@@ -35,7 +35,7 @@ const counts = fc.constantFrom(1, 2, 64, 256, 65_536);
 const number = ({ high, low }: TreeHash): bigint => (BigInt(high) << 32n) | BigInt(low);
 
 /** Returns the hash of each non-empty leaf, which is the XOR of its elements' hashes. */
-function duplicate(set: readonly Element[], count: number): Map<string, bigint> {
+function reference(set: readonly Element[], count: number): Map<string, bigint> {
   const leaves = new Map<string, bigint>();
   const bits = BigInt(Math.log2(count));
   for (const { token, digest } of set) {
@@ -87,7 +87,7 @@ test('a leaf is the hash of its set, regardless of the order of insertions and r
         order.sort((a, b) => a.at - b.at).map(({ element }) => element),
         count,
       );
-      const leaves = duplicate(set, count);
+      const leaves = reference(set, count);
       for (const [id, tree] of trees) {
         let all = 0n;
         for (let leaf = 0; leaf < leavesPerPartition; leaf++) {

@@ -12,7 +12,7 @@ function phiOfAkka(timeDiff: number, mean: number, stdDeviation: number): number
 }
 
 /** A reference that stores every arrival time and recomputes its sums on each call. */
-class Duplicate {
+class Reference {
   #samples: number[];
   #heardMs: number;
   #regularMs: number | undefined;
@@ -74,17 +74,17 @@ test('matches the reference wherever the published formula is accurate', () => {
       fc.double({ min: 0, max: 5_000, noNaN: true }),
       (steps, samplesMax, deviationMsMin, intervalMs, pauseMs) => {
         const phi = new PhiAccrual({ intervalMs, samplesMax, deviationMsMin }, 1_000);
-        const duplicate = new Duplicate(intervalMs, samplesMax, deviationMsMin, 1_000);
+        const reference = new Reference(intervalMs, samplesMax, deviationMsMin, 1_000);
         let nowMs = 1_000;
         for (const each of steps) {
           nowMs += each.afterMs;
-          for (const detector of [phi, duplicate]) {
+          for (const detector of [phi, reference]) {
             if (each.kind === 'heard') detector.heard(nowMs, each.regular);
             else if (each.kind === 'interrupt') detector.interrupt();
             else detector.restart(nowMs);
           }
           for (const laterMs of [0, 100, 1_000, 5_000]) {
-            const expected = duplicate.phi(nowMs + laterMs, pauseMs);
+            const expected = reference.phi(nowMs + laterMs, pauseMs);
             const found = phi.phi(nowMs + laterMs, pauseMs);
             expect(found).toBeGreaterThanOrEqual(0);
             expect(found).toBeLessThanOrEqual(phiMax);
@@ -140,15 +140,15 @@ test.each([
 
 test('rounding errors in the running sums do not accumulate', () => {
   const phi = new PhiAccrual({ intervalMs: 500, samplesMax: 100 }, 0);
-  const duplicate = new Duplicate(500, 100, 100, 0);
+  const reference = new Reference(500, 100, 100, 0);
   let nowMs = 0;
   for (let i = 0; i < 100_050; i++) {
     // Large intervals leave the window while small ones stay, which is the worst case for a running sum of squares.
     nowMs += i % 1_000 === 0 ? 3e6 : 500 + (i % 7) / 3;
     phi.heard(nowMs, true);
-    if (i >= 99_900) duplicate.heard(nowMs, true);
+    if (i >= 99_900) reference.heard(nowMs, true);
   }
-  expect(phi.phi(nowMs + 2_900, 2_000)).toBeCloseTo(duplicate.phi(nowMs + 2_900, 2_000), 6);
+  expect(phi.phi(nowMs + 2_900, 2_000)).toBeCloseTo(reference.phi(nowMs + 2_900, 2_000), 6);
 });
 
 test('an erratic peer gets more time, up to a limit', () => {

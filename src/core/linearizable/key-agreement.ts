@@ -112,7 +112,7 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Linear
   const newest = newestOf(groups, shown);
   key.latest = stateOf(newest, shown);
   // A key without a record is in its initial state, which doesn't need to be stored.
-  if (newest.isCommitted || newest.stamp === 0) key.agreed = newest.stamp;
+  if (newest.isCommitted || newest.stamp === 0) key.committed = newest.stamp;
   return key.latest;
 }
 
@@ -127,7 +127,7 @@ export function* writeRecord(
   const responses = yield { kind: 'write', record, mends };
   if (key.writing === record) key.writing = undefined;
   if (responses === undefined) return false;
-  if (record.stamp > key.agreed) key.agreed = record.stamp;
+  if (record.stamp > key.committed) key.committed = record.stamp;
   return true;
 }
 
@@ -145,7 +145,7 @@ export function* settle(
   state: LinearizableRecord,
 ): Asking<'held' | 'written' | undefined> {
   let how: 'held' | 'written' = 'held';
-  while (key.agreed < state.stamp) {
+  while (key.committed < state.stamp) {
     if (key.writing !== undefined && key.writing.stamp >= state.stamp) {
       if ((yield { kind: 'wait', stamp: state.stamp }) === undefined) return undefined;
     } else {

@@ -52,7 +52,7 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   if (key.latest !== state) return true;
   if (shown?.every(({ stamp }) => stamp === state.stamp) === true) {
     // The acceptors may have stored the record after the write timed out.
-    key.agreed = Math.max(key.agreed, state.stamp);
+    key.committed = Math.max(key.committed, state.stamp);
     return true;
   }
   return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() });

@@ -15,7 +15,7 @@ export interface LedKey {
   /** The newest state, which the next write builds on even if it is in flight. Undefined until the key is read. */
   latest: LinearizableRecord | undefined;
   /** The highest version number known to be committed, or -1. That record includes the effects of all earlier records. */
-  agreed: number;
+  committed: number;
   /** The most recently sent record, while its write is in flight. */
   writing: LinearizableRecord | undefined;
   /** Requests that will be applied as one batch after the current write finishes. */
@@ -85,7 +85,7 @@ export class Leadership {
     if (key === undefined) {
       const own = readOwn();
       const latest = own !== undefined && roundOf(own.stamp) === this.round ? own : undefined;
-      key = { latest, agreed: latest?.stamp ?? -1, writing: undefined, waiting: none, users: 0 };
+      key = { latest, committed: latest?.stamp ?? -1, writing: undefined, waiting: none, users: 0 };
       this.#keys ??= new Map();
       this.#keys.set(name, key);
     }
@@ -97,7 +97,7 @@ export class Leadership {
   release(name: string): void {
     const key = this.#keys?.get(name);
     if (key === undefined || --key.users > 0) return;
-    if (key.latest !== undefined && key.agreed < key.latest.stamp) return;
+    if (key.latest !== undefined && key.committed < key.latest.stamp) return;
     if (this.keyCount === 1) this.#keys = undefined;
     else this.#keys?.delete(name);
   }

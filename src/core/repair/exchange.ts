@@ -2,7 +2,7 @@
  * Descends the Merkle trees of two replicas to find the leaves that differ (Merkle 1979; Dynamo, DeCandia et al., SOSP 2007,
  * section 4.7). The caller does the I/O: it supplies the hashes from both sides and learns which to fetch next.
  *
- * Invariants (test/property/comparison.test.ts): the walk reports exactly the differing leaves, once each, in ascending order.
+ * Invariants (test/property/exchange.test.ts): the walk reports exactly the differing leaves, once each, in ascending order.
  * Equal trees cost one request. A request has at most `parentsMax` parents, and memory is bounded by the number of partitions, not
  * keys. The walk is depth first, so repairs start before it ends.
  */

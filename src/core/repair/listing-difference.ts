@@ -1,7 +1,7 @@
 /**
  * A merge join of two paged listings of keys and digests, both sorted by key. It holds at most one page from each side.
  *
- * Invariant (test/property/comparison.test.ts): it reports exactly the keys that one side lacks, or whose digests differ or are
+ * Invariant (test/property/exchange.test.ts): it reports exactly the keys that one side lacks, or whose digests differ or are
  * missing, once each and in ascending order.
  */
 

@@ -39,7 +39,7 @@ export function wireAntiEntropy(
 ): AntiEntropyParts {
   const { env, log, layout, background } = foundation;
   const { replica, peers } = wiring;
-  const { records, trees, checked, closing, store } = replica;
+  const { records, trees, gc, closing, store } = replica;
   const storeCatchUp = new StoreCatchUp({
     self: layout.self.id,
     store: store.identity.replicaId,
@@ -52,17 +52,17 @@ export function wireAntiEntropy(
         .filter((owners) => owners.includes(layout.self.id)),
     storeOf: (node) => peers.link(node).peer?.replicaId,
   });
-  const local = { records, trees, closing, tombstones: checked.check, history: historyOf(layout, replica) };
-  const progress = { exchanges: checked.log, running: store.identity.running, storeCatchUp };
+  const local = { records, trees, closing, tombstones: gc.policy, history: historyOf(layout, replica) };
+  const progress = { exchanges: gc.exchanges, running: store.identity.running, storeCatchUp };
   const antiEntropy: AntiEntropy = new AntiEntropy(
     { ...foundation, ...wiring, ...local, ...progress, throttle: background.throttle('comparison') },
     config.antiEntropy,
   );
   const operations = new Operations(env, logFailure(log, 'a long-running operation'));
-  const sampledStore = sampledRecords(layout, store.records, checked.check);
+  const sampledStore = sampledRecords(layout, store.records, gc.policy);
   return { antiEntropy, operations, sampledStore, storeCatchUp };
 }
 
-function historyOf(layout: ClusterLayout, { store, checked, agreed }: ReplicaParts): HistoryTransfer {
-  return new HistoryTransfer({ layout, store, exchanges: checked.log, acceptor: agreed });
+function historyOf(layout: ClusterLayout, { store, gc, acceptor }: ReplicaParts): HistoryTransfer {
+  return new HistoryTransfer({ layout, store, exchanges: gc.exchanges, acceptor });
 }

@@ -28,7 +28,7 @@ export function wireLinearizable(
   { replica, peers, storeRebuild }: { readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
-  const { store: disk, agreed: records } = replica;
+  const { store: disk, acceptor: records } = replica;
   const store = disk.identity.replicaId;
   const shared = { env, self: layout.self.id, layout, peers, records, owners: new VotingOwners(layout) };
   const client = new OwnerClient({ ...shared, store, heartbeatMs: options.heartbeatMs });
@@ -56,7 +56,7 @@ export function wireLinearizable(
 /** The handlers for this node's acceptor and leader roles. */
 export function linearizableCalls(
   { env, layout }: Foundation,
-  { store, agreed: records }: ReplicaParts,
+  { store, acceptor: records }: ReplicaParts,
   parts: LinearizableParts & Rebuilt,
   { executeOperation }: Pick<KeyValueService, 'executeOperation'>,
 ): LinearizableCalls {

@@ -31,7 +31,7 @@ export function wirePeers(
   const { env, log, layout, admission, background, security } = foundation;
   const { store, clock, closing, dataTypes, groups } = replica;
   const { identity } = store;
-  const exchangeLog = replica.checked.log;
+  const exchangeLog = replica.gc.exchanges;
   const { startedAtMicros: generation, onNewerMap, onJoining } = options;
   const reads = options.newestFormat ?? newestFormat;
   const { frameBytesMax } = config.peers;

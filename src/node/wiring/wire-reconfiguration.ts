@@ -38,7 +38,7 @@ export function wireReconfiguration(
   { storage, timeouts }: Config,
 ): ReconfigurationParts {
   const { replica, peers, replay } = parts;
-  const { store, trees, recordCache, lateWrites, checked } = replica;
+  const { store, trees, recordCache, lateWrites, gc } = replica;
   const { identity } = store;
   const shared = { env, log, layout, store };
   const space = storage.engine === 'memory' ? undefined : new DiskSpace(storage.path);
@@ -65,7 +65,7 @@ export function wireReconfiguration(
       }),
   });
   const waitingNodes = new WaitingNodes({ layout });
-  const lastStoreOf = checked.log.lastStoreOf.bind(checked.log);
+  const lastStoreOf = gc.exchanges.lastStoreOf.bind(gc.exchanges);
   const reconfiguration = new Reconfiguration({ ...shared, peers, changePart, waitingNodes, lastStoreOf });
   return { reconfiguration, changePart, waitingNodes, droppedBuckets };
 }

@@ -37,7 +37,7 @@ test('gives up a corrupt record only after that same record was found lost twice
   const foundation = await createFoundation(config, {});
   const engine = new ControlledEngine();
   const store = await openStore(foundation, config, { openEngine: async () => engine });
-  const { records, checked } = await wireReplica(foundation, store, config);
+  const { records, gc } = await wireReplica(foundation, store, config);
   const { record } = written(await (await openHints()).write('k', 'v'));
   const place = records.place(keyOf('k'));
   const how = { sync: true, restoreCorrupt: true, placedBy: 1 };
@@ -47,7 +47,7 @@ test('gives up a corrupt record only after that same record was found lost twice
   const { running } = store.identity;
   const findLostAfterGrace = async () => {
     running.atLeast(running.now() + config.tombstones.graceMs);
-    await checked.lostRecords.lost(place);
+    await gc.lostRecords.lost(place);
     await store.flush();
     return records.readStored(place.recordKey).kind;
   };

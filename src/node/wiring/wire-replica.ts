@@ -21,7 +21,7 @@ import type { Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
 import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
-import { type CheckedTombstones, checkTombstones } from './wire-tombstones.ts';
+import { type TombstoneTracking, trackTombstones } from './wire-tombstones.ts';
 
 export interface ReplicaParts {
   readonly store: DataStore;
@@ -29,12 +29,12 @@ export interface ReplicaParts {
   readonly identity: Identity;
   readonly replica: Replica;
   /** The replica's linearizable keys. */
-  readonly agreed: LinearizableRecords;
+  readonly acceptor: LinearizableRecords;
   /** The replica, addressed by record key alone. */
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
   readonly trees: ReplicaTrees;
-  readonly checked: CheckedTombstones;
+  readonly gc: TombstoneTracking;
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
   readonly storedBytes: StoredBytes;
@@ -65,8 +65,8 @@ export async function wireReplica(
   // Nothing is written before all of these parts exist.
   const changes: RecordChanges = {
     changed(place, before, after, sync) {
-      checked.check.changed(place, before, after);
-      if (before === 'damaged') checked.lostRecords.replaced(place);
+      gc.policy.changed(place, before, after);
+      if (before === 'damaged') gc.lostRecords.replaced(place);
       trees.changed(place, before, after, sync);
       lateWrites.changed(place);
       storedBytes.changed(place, before, after);
@@ -100,7 +100,7 @@ export async function wireReplica(
     },
     { recordBytesMax: config.limits.recordBytesMax, membersMax: config.dataTypes.membersMax },
   );
-  const checked: CheckedTombstones = await checkTombstones(foundation, { store, clock, replica }, config);
+  const gc: TombstoneTracking = await trackTombstones(foundation, { store, clock, replica }, config);
   const trees: ReplicaTrees = new ReplicaTrees(
     {
       env,
@@ -114,7 +114,7 @@ export async function wireReplica(
       store: store.trees,
       changesIn: (partition) => replica.changesIn(partition),
       throttle,
-      isAged: (recordKey, record) => checked.check.isAged(recordKey, record),
+      isAged: (recordKey, record) => gc.policy.isAged(recordKey, record),
       onRead: closeWhenRead(foundation, { closing, replica, records: () => records }),
       onRepaired: (partition) =>
         log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
@@ -123,11 +123,11 @@ export async function wireReplica(
     },
     { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
   );
-  const lateWrites = new LateWrites({ layout, exchanges: checked.log });
+  const lateWrites = new LateWrites({ layout, exchanges: gc.exchanges });
   // The trees must load their saved state before the first write.
   await trees.open();
   layout.onChange((map, before) => {
-    checked.layoutChanged(map, before);
+    gc.layoutChanged(map, before);
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);
     closing.beginAnew();
@@ -139,33 +139,33 @@ export async function wireReplica(
     trees.damaged(recordKey);
     closing.beginAnew();
   });
-  const agreed = new LinearizableRecords({
+  const acceptor = new LinearizableRecords({
     pending: replica.pending,
     promises: store.promises,
     crc32,
     roundsFrom: () => layout.map.roundsFrom ?? 0,
-    ageMs: (key, record) => checked.check.ageMs(key, record),
+    ageMs: (key, record) => gc.policy.ageMs(key, record),
     startedAtMicros: wallMicros(),
   });
   const records = new PlacedRecords({
     replica,
-    agreed,
+    acceptor,
     buckets: layout.buckets,
     hash64: keyHash64,
     partitions: layout.partitions,
-    isCollectable: (place, record) => checked.check.isCollectable(place, record),
-    isHintOutdated: checked.isHintOutdated,
+    isCollectable: (place, record) => gc.policy.isCollectable(place, record),
+    isHintOutdated: gc.isHintOutdated,
   });
   return {
     store,
     clock,
     identity,
     replica,
-    agreed,
+    acceptor,
     records,
     recordCache,
     trees,
-    checked,
+    gc,
     lateWrites,
     closing,
     storedBytes,

@@ -14,9 +14,9 @@ import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
 
-export interface CheckedTombstones extends Pick<TombstonePolicy, 'isHintOutdated' | 'layoutChanged'> {
-  readonly log: ExchangeLog;
-  readonly check: TombstonePolicy;
+export interface TombstoneTracking extends Pick<TombstonePolicy, 'isHintOutdated' | 'layoutChanged'> {
+  readonly exchanges: ExchangeLog;
+  readonly policy: TombstonePolicy;
   readonly lostRecords: LostRecords<PlacedKey>;
 }
 
@@ -27,39 +27,39 @@ export interface Tombstones {
 }
 
 /** Loads the exchange log. Rejects with EngineError. */
-export async function checkTombstones(
+export async function trackTombstones(
   { log, layout }: Foundation,
   { store, clock, replica }: { store: DataStore; clock: HybridClock; replica: Replica },
   { tombstones: { graceMs } }: Config,
-): Promise<CheckedTombstones> {
+): Promise<TombstoneTracking> {
   const { identity, tombstones: index } = store;
   const runningMs = (): number => identity.running.now();
   const onError = logFailure(log, 'tombstone tracking');
   const deps = { log, layout, identity, index, clock, replica, runningMs, onError };
   const exchanges = await openExchangeLog({ ...deps, store: store.comparisons }, graceMs);
   identity.running.atLeast(exchanges.latestMs);
-  const check = new TombstonePolicy({ ...deps, exchanges }, graceMs);
+  const policy = new TombstonePolicy({ ...deps, exchanges }, graceMs);
   return {
-    log: exchanges,
-    check,
+    exchanges,
+    policy,
     lostRecords: new LostRecords<PlacedKey>(deps, graceMs),
-    isHintOutdated: (...hint) => check.isHintOutdated(...hint),
-    layoutChanged: (map, before) => check.layoutChanged(map, before),
+    isHintOutdated: (...hint) => policy.isHintOutdated(...hint),
+    layoutChanged: (map, before) => policy.layoutChanged(map, before),
   };
 }
 
 export function wireTombstones(
   { env, log, layout, background }: Foundation,
-  parts: CollectionServices<PlacedKey> & { store: DataStore; checked: CheckedTombstones },
+  parts: CollectionServices<PlacedKey> & { store: DataStore; gc: TombstoneTracking },
   { tombstones: { graceMs } }: Config,
 ): Tombstones {
-  const { store, checked } = parts;
+  const { store, gc } = parts;
   const runningMs = (): number => store.identity.running.now();
   const onError = logFailure(log, 'tombstone collection');
   const deps = { ...parts, env, layout, runningMs, onError, throttle: background.throttle('comparison') };
-  const state = { index: store.tombstones, check: checked.check, exchanges: checked.log };
+  const state = { index: store.tombstones, policy: gc.policy, exchanges: gc.exchanges };
   return {
     collection: new TombstoneCollection<PlacedKey>({ ...deps, ...state }, graceMs),
-    giveUpCorrupt: (place) => void checked.lostRecords.lost(place).catch(onError),
+    giveUpCorrupt: (place) => void gc.lostRecords.lost(place).catch(onError),
   };
 }

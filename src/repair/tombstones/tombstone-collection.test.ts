@@ -26,7 +26,7 @@ test('a scan reads records that are due or overdue, and charges the throttle for
         remove: async () => undefined,
         raiseCollected: async () => undefined,
       },
-      check: {
+      policy: {
         stateOf: () => ({ kind: 'waiting', overdue: false }),
         isForgettable: () => false,
         comparedOf: () => ({ ...replicas, collectedMark: 0 }),

@@ -39,7 +39,7 @@ export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
   extends CollectionServices<Place> {
   readonly env: Env;
   readonly index: Pick<TombstoneStore, 'page' | 'remove' | 'raiseCollected'>;
-  readonly check: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable'>;
+  readonly policy: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable'>;
   readonly exchanges: Pick<ExchangeLog, 'advance'>;
   readonly layout: Pick<ClusterLayout, 'self' | 'placementFor'>;
   readonly runningMs: () => number;
@@ -126,7 +126,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   }
 
   async #look(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
-    const { replica, check, index, throttle, collectLinearizable } = this.#deps;
+    const { replica, policy, index, throttle, collectLinearizable } = this.#deps;
     const place = this.#ownedPlace(entry.recordKey);
     // Most entries are too recent to be due, so skip reading their records.
     if (place === undefined || !this.#mayBeDue(entry, place)) return;
@@ -134,11 +134,11 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     const read = replica.readDisk(place);
     if (read.kind === 'damaged') return;
     if (read.kind === 'found' && isLinearizableRecord(read.record)) {
-      if (mayGo(read.record)) await collectLinearizable(place, check.isForgettable(place, read.record));
+      if (mayGo(read.record)) await collectLinearizable(place, policy.isForgettable(place, read.record));
       else if (!replica.isPending(place.recordKey)) await index.remove(place.partition, place.recordKey);
       return;
     }
-    const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : check.stateOf(place, read.record);
+    const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : policy.stateOf(place, read.record);
     switch (state.kind) {
       case 'alive':
         // The record was overwritten or removed. If a write is pending, the index entry may belong to that write, so keep it.
@@ -171,7 +171,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   #collectedBy(place: Place): Collected | undefined {
     const read = this.#deps.replica.readDisk(place);
     if (read.kind !== 'found') return undefined;
-    const state = this.#deps.check.stateOf(place, read.record);
+    const state = this.#deps.policy.stateOf(place, read.record);
     return state.kind === 'deletable' ? state.collected : undefined;
   }
 
@@ -181,7 +181,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     if (livedMs < this.#graceMs) return false;
     // Possibly overdue entries are always checked, so that the alarm counts them.
     if (livedMs > 2 * this.#graceMs) return true;
-    const { confirmedBeforeMs } = this.#deps.check.comparedOf(place);
+    const { confirmedBeforeMs } = this.#deps.policy.comparedOf(place);
     return confirmedBeforeMs === undefined || arrivedAtMs < confirmedBeforeMs;
   }
 

@@ -165,7 +165,7 @@ function readQuorum(
   askOwners(world, node, groups, { call: () => ({ kind: 'read', round: 0 }), needs: 'write' }, (shown) => {
     const newest = shown && newestOf(groups, shown);
     const state = newest && shown && stateOf(newest, shown);
-    if (state === undefined || !(newest?.isLinearizable === true || world.bug === 'newest-seen-is-read')) {
+    if (state === undefined || !(newest?.isCommitted === true || world.bug === 'newest-seen-is-read')) {
       askLeader(world, node, operation, 1, response);
       return;
     }

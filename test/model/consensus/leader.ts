@@ -201,7 +201,7 @@ function executeCall(
       return;
     case 'wait':
       if (bug === 'shown-before-agreed') {
-        key.agreed = Number.POSITIVE_INFINITY;
+        key.committed = Number.POSITIVE_INFINITY;
         end([]);
         return;
       }

@@ -196,7 +196,7 @@ export class ComparableReplica {
     );
     this.records = new PlacedRecords({
       replica: this.#replica,
-      agreed: { take: () => ({ outcome: 'refused', stored: undefined }) },
+      acceptor: { take: () => ({ outcome: 'refused', stored: undefined }) },
       isCollectable: () => false,
       isHintOutdated: () => false,
       buckets,

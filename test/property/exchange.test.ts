@@ -14,7 +14,7 @@ import { type TreeLevel, treeHashBytes } from '../../src/core/repair/merkle-tree
 import { digest64 } from '../../src/env/xxhash.ts';
 
 /** The leaf hashes of every partition, and the inner hashes computed from their children's bytes. */
-class Duplicate {
+class Reference {
   readonly leaves: number[][];
   readonly #shape: TreeShape;
 
@@ -60,7 +60,7 @@ function range(from: number, to: number): number[] {
 }
 
 /** Returns the leaves that a walk reports, as `partition/leaf`, and how much it requested. */
-function walk(shape: TreeShape, own: Duplicate, theirs: Duplicate) {
+function walk(shape: TreeShape, own: Reference, theirs: Reference) {
   const exchange = new Exchange(shape);
   const named: string[] = [];
   let queries = 0;
@@ -99,8 +99,8 @@ test('a walk reports exactly the leaves that differ, once each and in order', ()
       (shape, changes) => {
         const blank = (): number[][] =>
           range(0, shape.partitions).map(() => new Array<number>(shape.leaves).fill(0));
-        const own = new Duplicate(shape, blank());
-        const theirs = new Duplicate(shape, blank());
+        const own = new Reference(shape, blank());
+        const theirs = new Reference(shape, blank());
         for (const [at, leaf, value] of changes) {
           const side = value % 2 === 0 ? own : theirs;
           side.leaves[at % shape.partitions]![leaf % shape.leaves] = value;
@@ -169,14 +169,14 @@ test('joining listings reports exactly the keys that differ, for any page size',
       fc.integer({ min: 1, max: 9 }),
       fc.integer({ min: 1, max: 9 }),
       (own, theirs, ownPage, theirPage) => {
-        const duplicate = new Map<string, [number, number]>();
+        const reference = new Map<string, [number, number]>();
         const digestOf = ({ digest }: ListedKey): number => digest[0] ?? Number.NaN;
-        for (const entry of own) duplicate.set(String(entry.key), [digestOf(entry), -1]);
+        for (const entry of own) reference.set(String(entry.key), [digestOf(entry), -1]);
         for (const entry of theirs) {
           const name = String(entry.key);
-          duplicate.set(name, [duplicate.get(name)?.[0] ?? -1, digestOf(entry)]);
+          reference.set(name, [reference.get(name)?.[0] ?? -1, digestOf(entry)]);
         }
-        const expected = [...duplicate].filter(([, [a, b]]) => a !== b).map(([name]) => name);
+        const expected = [...reference].filter(([, [a, b]]) => a !== b).map(([name]) => name);
 
         const difference = new ListingDifference();
         const named: string[] = [];
@@ -191,7 +191,7 @@ test('joining listings reports exactly the keys that differ, for any page size',
           }
         }
         expect(named).toEqual(expected.sort());
-        expect(difference.compared).toBe(duplicate.size);
+        expect(difference.compared).toBe(reference.size);
       },
     ),
     { numRuns: 500 },
