@@ -66,7 +66,7 @@ test('moves a cluster from open to enforced access, and rejects changes that wou
     });
     expect((await run('delete cart-1', app, node)).err).toContain('app lacks the permission delete:default');
     // The error must not reveal whether the bucket exists.
-    expect((await run('get cart-1 --bucket nobody', app, node)).err).toContain('read:nobody');
+    expect((await run('get cart-1 --bucket nosuch', app, node)).err).toContain('read:nosuch');
   }
   expect((await run('access whoami', app)).out).toBe('app: carts\npermissions are enforced\n');
   expect((await run('access whoami', `${app}x`)).code).toBe(1);
