@@ -1,16 +1,16 @@
-// Two people share a shopping cart. Both put something in at the same time, and nothing is lost.
+// Two people add items to a shared shopping cart at the same time, and no item is lost.
 import { Client, jsonSetUnion, Value } from 'kindred-db-client';
 
 const local = ['127.0.0.1:7400', '127.0.0.1:7401', '127.0.0.1:7402'];
 const client = new Client(process.argv.length > 2 ? process.argv.slice(2) : local, {
-  // What becomes of carts that raced: their union.
+  // Merge concurrent carts by taking their union.
   resolvers: { default: jsonSetUnion },
 });
 
-// The first write. Its context says: "I have seen the milk".
+// The first write returns a context that covers the milk.
 const { context } = await client.put('default', 'cart', Value.json(['milk']));
 
-// Ann and Ben have both seen the milk, and not each other.
+// Ann and Ben both write with that context, so neither has seen the other's item.
 await client.put('default', 'cart', Value.json(['milk', 'eggs']), { context });
 await client.put('default', 'cart', Value.json(['milk', 'bread']), { context });
 
@@ -21,7 +21,7 @@ if (cart.state === 'conflict') {
   console.log('two carts:', carts);
 }
 
-// An update resolves what raced, then makes its change.
+// An update merges the siblings, then applies its change.
 const { value } = await client.update('default', 'cart', (current) => {
   const items = current === undefined ? [] : JSON.parse(current.text());
   return Value.json([...items, 'tea']);
