@@ -26,7 +26,7 @@ const blockBytes = 4096;
 const tmpfsType = 0x01021994;
 
 /** Inspects the machine and the disk that holds `directory`. */
-export async function lookAtMachine(directory: string): Promise<Machine> {
+export async function inspectMachine(directory: string): Promise<Machine> {
   const [first] = cpus();
   return {
     cpu: first?.model.trim() ?? 'unknown',

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { h2loadVersion } from './load/unary-driver.ts';
 import { warmUp } from './load/warm-up.ts';
-import { lookAtMachine, type Machine } from './machine.ts';
+import { inspectMachine, type Machine } from './machine.ts';
 import { cassandraVersion } from './targets/cassandra-jars.ts';
 import { type Cluster, stopCluster } from './targets/cluster.ts';
 import { startBareStore } from './targets/cluster-bare-store.ts';
@@ -194,7 +194,7 @@ export async function withSession(
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     process.once(signal, () => process.exit(130));
   const [machine, etcd, redis, h2load] = await Promise.all([
-    lookAtMachine(directory),
+    inspectMachine(directory),
     etcdVersion(),
     redisVersion(),
     h2loadVersion(),

@@ -80,7 +80,7 @@ export async function runOverload(session: Session, options: OverloadOptions): P
     } as const;
     loads.push(await overloaded(cluster, name, spec, options));
   }
-  const slowReader = await readerThatStops(cluster);
+  const slowReader = await measureStalledReader(cluster);
   say(
     `\n${options.times} times the peak for ${options.seconds} s; deadline ${timeoutMs} ms; latencies of successful requests\n`,
   );
@@ -200,7 +200,7 @@ const slowRequests = 4_000;
 const slowSeconds = 10;
 
 /** Grants the node a 2 GiB flow-control window, requests far more than 32 MiB, and reads nothing. */
-async function readerThatStops(cluster: Cluster): Promise<SlowReaderResult> {
+async function measureStalledReader(cluster: Cluster): Promise<SlowReaderResult> {
   const spec: LoadSpec = {
     ...plainLoad,
     target: 'kindred-pipeline',

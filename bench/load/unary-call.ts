@@ -6,7 +6,7 @@
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import type { UnaryRequest } from './requests.ts';
 
-const asItIs = (bytes: Buffer): Buffer => bytes;
+const passThrough = (bytes: Buffer): Buffer => bytes;
 const timeoutMs = 10_000;
 
 /** One client per endpoint. The caller must close it. */
@@ -18,8 +18,8 @@ export class UnaryClients {
     return new Promise((resolve, reject) => {
       this.#client(endpoint).makeUnaryRequest(
         path,
-        asItIs,
-        asItIs,
+        passThrough,
+        passThrough,
         Buffer.from(message.buffer, message.byteOffset, message.byteLength),
         { deadline: Date.now() + timeoutMs },
         (error: ServiceError | null, response?: Buffer) => {

@@ -17,7 +17,7 @@ export interface UnaryJob {
   readonly streams: number;
 }
 
-const asItIs = (bytes: Buffer): Buffer => bytes;
+const passThrough = (bytes: Buffer): Buffer => bytes;
 const timeoutMs = 10_000;
 
 /** Prepares the clients. The returned function runs until the window has ended and all responses have arrived. */
@@ -44,12 +44,19 @@ async function runWorker(
   const call = (): Promise<void> =>
     new Promise((resolve) => {
       const startMs = epochMs();
-      client.makeUnaryRequest(path, asItIs, asItIs, body, { deadline: Date.now() + timeoutMs }, (error) => {
-        const nowMs = epochMs();
-        if (error === null) recorder.succeeded(nowMs, nowMs - startMs);
-        else recorder.failed(error.message);
-        resolve();
-      });
+      client.makeUnaryRequest(
+        path,
+        passThrough,
+        passThrough,
+        body,
+        { deadline: Date.now() + timeoutMs },
+        (error) => {
+          const nowMs = epochMs();
+          if (error === null) recorder.succeeded(nowMs, nowMs - startMs);
+          else recorder.failed(error.message);
+          resolve();
+        },
+      );
     });
   const stream = async (): Promise<void> => {
     while (epochMs() < window.untilMs) await call();

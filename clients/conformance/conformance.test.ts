@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type Group, loadGroups } from './case-file.ts';
 import { type Language, languages } from './languages.ts';
 import { failureText } from './report.ts';
-import { meetStrangers } from './strangers.ts';
+import { runGenericTools } from './strangers.ts';
 import { runClient } from './suite.ts';
 import { TestBed } from './test-bed.ts';
 
@@ -60,7 +60,7 @@ describe('conformance', () => {
   );
 
   test('generic gRPC tools can call a node through reflection', { tags: 'slow' }, async () => {
-    const results = await meetStrangers(bed);
+    const results = await runGenericTools(bed);
     for (const { tool, status, problem } of results) {
       if (status === 'left out') process.stderr.write(`conformance left out ${tool}: ${problem}\n`);
     }

@@ -30,7 +30,7 @@ import {
   markdownSummary,
   terminalTable,
 } from './report.ts';
-import { meetStrangers } from './strangers.ts';
+import { runGenericTools } from './strangers.ts';
 import { groupsWith, runClient, startTestee } from './suite.ts';
 import type { JsonObject } from './template.ts';
 import { TestBed } from './test-bed.ts';
@@ -84,7 +84,7 @@ async function conform(groups: readonly Group[]): Promise<boolean> {
   else if (results.length > 0) say(`${terminalTable(results, groups)}\n`);
   say(failureText(results, leftOut));
   const isWhole = options.client.length === 0 && options.case === '' && !options.secure;
-  const strangers = isWhole ? await meetStrangers(bed) : [];
+  const strangers = isWhole ? await runGenericTools(bed) : [];
   for (const { tool, status, problem } of strangers) say(`${tool}: ${[status, problem ?? ''].join(' ')}\n`);
   const failed =
     results.some((result) => failuresOf(result).length > 0) ||

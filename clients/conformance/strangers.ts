@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { runCommand } from '../../tools/command.ts';
 import type { TestBed } from './test-bed.ts';
 
-export interface StrangerResult {
+export interface GenericToolResult {
   readonly tool: string;
   readonly status: 'passed' | 'failed' | 'left out';
   /** A description of the failure, or how to install the tool. */
@@ -82,10 +82,10 @@ const strangers: readonly Stranger[] = [
 ];
 
 /** Runs each tool sequentially. */
-export async function meetStrangers(bed: TestBed): Promise<readonly StrangerResult[]> {
+export async function runGenericTools(bed: TestBed): Promise<readonly GenericToolResult[]> {
   // The last case may have left a node down.
   await bed.arrange([]);
-  const results: StrangerResult[] = [];
+  const results: GenericToolResult[] = [];
   for (const { tool, program, install, talk } of strangers) {
     const { exitCode } = await runCommand(program, ['--version'], { timeoutMs: withinMs });
     if (exitCode === 127) {

@@ -4,7 +4,7 @@ import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-policy.ts';
-import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
+import type { CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
 import { callerOf } from '../core/tls/caller.ts';
 import { AccessControl, type AccessControlDependencies } from './access-control.ts';
@@ -56,18 +56,18 @@ class World {
     );
   }
 
-  caller(shown: Partial<ShownCredentials>, trustLoopback = false): CallerRights {
+  caller(shown: Partial<PresentedCredentials>, trustLoopback = false): CallerRights {
     const nothing = { authorization: undefined, certificate: undefined, address: '10.0.0.1' };
     return this.controlled(trustLoopback).rightsOf({ ...nothing, ...shown });
   }
 }
 
-const certificate = (name: string, uri: string): Partial<ShownCredentials> => ({
+const certificate = (name: string, uri: string): Partial<PresentedCredentials> => ({
   certificate: callerOf(name, `URI:${uri}`),
 });
-const bearer = (text: string): Partial<ShownCredentials> => ({ authorization: `Bearer ${text}` });
+const bearer = (text: string): Partial<PresentedCredentials> => ({ authorization: `Bearer ${text}` });
 
-test.each<[string, Partial<ShownCredentials>, string, string]>([
+test.each<[string, Partial<PresentedCredentials>, string, string]>([
   ['a token', bearer(alice.text), 'alice', ''],
   ['a lowercase scheme', { authorization: `bearer  ${alice.text}` }, 'alice', ''],
   ['a certificate of this cluster', certificate('alice', 'kindred://shop/client/alice'), 'alice', ''],

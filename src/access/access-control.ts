@@ -2,7 +2,7 @@
 
 import type { AccessMode, AccessPolicy, Quota } from '../core/access/access-policy.ts';
 import { AccessTable } from '../core/access/access-table.ts';
-import type { CallerDescription, CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
+import type { CallerDescription, CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
 import {
   bearerToken,
   type IdentifiedCaller,
@@ -66,15 +66,15 @@ export class AccessControl {
     return text === '' || tokenIdOf(text) !== undefined ? undefined : jwt.verify(text);
   }
 
-  rightsOf(shown: ShownCredentials): CallerRights {
-    return new ShownCaller(this, shown);
+  rightsOf(shown: PresentedCredentials): CallerRights {
+    return new PresentedCaller(this, shown);
   }
 }
 
 /** An instance may serve many calls and outlive the policy. */
-class ShownCaller implements CallerRights {
+class PresentedCaller implements CallerRights {
   readonly #control: AccessControl;
-  readonly #shown: ShownCredentials;
+  readonly #shown: PresentedCredentials;
   readonly #isTrusted: boolean;
   /** The policy that `#known` was computed from. */
   #table: AccessTable | undefined;
@@ -83,7 +83,7 @@ class ShownCaller implements CallerRights {
   #verified: VerifiedToken | undefined;
   #revision: number | undefined;
 
-  constructor(control: AccessControl, shown: ShownCredentials) {
+  constructor(control: AccessControl, shown: PresentedCredentials) {
     this.#control = control;
     this.#shown = shown;
     this.#isTrusted = control.options.trustLoopback && isLoopbackAddress(shown.address);

@@ -15,7 +15,7 @@ const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA 
 /** The allowed clock skew. */
 const toleranceSeconds = 30;
 /** How long a failure is cached. An invalid token can become valid if the node loads a new key or a clock is corrected. */
-const doubtMicros = 10_000_000;
+const failureCacheMicros = 10_000_000;
 /** The size of each of the two caches. */
 const rememberedMax = 10_000;
 /** The limit on concurrent verifications. */
@@ -120,7 +120,7 @@ export class JwtVerifier implements BackgroundService {
     const nowMicros = this.#clock.wallMicros();
     const keysVersion = this.keys.version;
     const invalid = (problem: string, lacksKey = false): CheckedToken => {
-      const untilMicros = nowMicros + doubtMicros;
+      const untilMicros = nowMicros + failureCacheMicros;
       return { result: { kind: 'invalid', problem, untilMicros }, keysVersion, lacksKey };
     };
     try {
@@ -140,7 +140,7 @@ export class JwtVerifier implements BackgroundService {
     } catch (error) {
       const lacksKey = error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWKSInvalid;
       if (lacksKey && this.keys.isFailing) {
-        const result = { kind: 'keys-unavailable', untilMicros: nowMicros + doubtMicros } as const;
+        const result = { kind: 'keys-unavailable', untilMicros: nowMicros + failureCacheMicros } as const;
         return { result, keysVersion, lacksKey };
       }
       return invalid(`the token is not accepted: ${reasonOf(error as Error, nowMicros)}`, lacksKey);

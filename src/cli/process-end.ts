@@ -15,7 +15,7 @@ export function watchOutput(): (exitCode: number) => void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // The reader has closed the pipe, as in `kindred get KEY | head -c 10`. Exit silently like other Unix tools.
     if (error.code === 'EPIPE') process.exit(CLOSED_PIPE_EXIT);
-    tellLastWords(`error: cannot write the result to standard output: ${error.message}\n`);
+    writeFinalError(`error: cannot write the result to standard output: ${error.message}\n`);
     process.exit(exitCode || CLIENT_EXIT.outputLost);
   });
   // The command can do its work even if its notes can't be written.
@@ -28,7 +28,7 @@ export function watchOutput(): (exitCode: number) => void {
   };
 }
 
-function tellLastWords(text: string): void {
+function writeFinalError(text: string): void {
   try {
     writeSync(process.stderr.fd, text);
   } catch {

@@ -106,8 +106,10 @@ test('a write that was queued during a map change starts under the new map', asy
 test('a forwarded write is forwarded again only under a newer map', async () => {
   const cluster = new CoordinatedCluster('bcd', { fallbacks: 'a' });
   cluster.of('b').forwarding = { kind: 'result', bytes: Uint8Array.of(7) };
-  expect(await cluster.end(cluster.write('quorum', { passedOnUnder: 3 }))).toMatchObject({
+  expect(await cluster.end(cluster.write('quorum', { forwardedUnder: 3 }))).toMatchObject({
     kind: 'forwarded',
   });
-  expect(await cluster.end(cluster.write('quorum', { passedOnUnder: 4 }))).toMatchObject({ kind: 'invalid' });
+  expect(await cluster.end(cluster.write('quorum', { forwardedUnder: 4 }))).toMatchObject({
+    kind: 'invalid',
+  });
 });

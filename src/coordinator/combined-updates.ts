@@ -4,7 +4,7 @@
  */
 
 import { canJoin, type UpdateIntent } from '../core/causality/coordinated-update.ts';
-import type { MadeUpdate } from '../core/causality/coordinated-write.ts';
+import type { AppliedUpdate } from '../core/causality/coordinated-write.ts';
 import { withState } from '../core/causality/record.ts';
 import { areSameStrengths } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
@@ -36,7 +36,7 @@ interface WaitingUpdate {
   readonly plan: WritePlan;
   readonly response: PromiseWithResolvers<Response>;
   /** Set once the update has been applied as part of a batch. */
-  made: MadeUpdate | undefined;
+  made: AppliedUpdate | undefined;
 }
 
 interface BusyKey {
@@ -50,9 +50,9 @@ interface BusyKey {
  * Other replicas learn request IDs from the record's list of recent updates. If a batch were larger than that list, a retry through
  * another replica could be applied twice.
  */
-const togetherMax = updatesMax;
+const batchSizeMax = updatesMax;
 /** A batch fails at its first deadline, so an update whose deadline is later by more than this is not included. */
-const lessPatientMsMax = 500;
+const deadlineSkewMsMax = 500;
 const none: readonly never[] = [];
 
 export class CombinedUpdates {
@@ -68,7 +68,7 @@ export class CombinedUpdates {
 
   constructor(parts: ReplicatedWriteDependencies) {
     this.#parts = parts;
-    this.#deadlines = new Deadlines(parts.env, (update) => this.#timeIsUp(update));
+    this.#deadlines = new Deadlines(parts.env, (update) => this.#onDeadline(update));
   }
 
   /** Must be called on a replica of the key. Rejects with OperationError. */
@@ -78,7 +78,7 @@ export class CombinedUpdates {
     const update: WaitingUpdate = { operation, plan, response: Promise.withResolvers(), made: undefined };
     key.waiting.push(update);
     this.#deadlines.add(update, operation.deadlineMs);
-    if (key.waiting.length >= togetherMax) this.#beginNext(key);
+    if (key.waiting.length >= batchSizeMax) this.#beginNext(key);
     return update.response.promise;
   }
 
@@ -146,7 +146,7 @@ export class CombinedUpdates {
     const left: WaitingUpdate[] = [];
     for (const update of key.waiting) {
       const isInTime = update.operation.deadlineMs > nowMs;
-      const isTaken = isInTime && taken.length + 1 < togetherMax && areAlike(first, update.operation);
+      const isTaken = isInTime && taken.length + 1 < batchSizeMax && areAlike(first, update.operation);
       (isTaken ? taken : left).push(update);
     }
     key.waiting = left;
@@ -187,7 +187,7 @@ export class CombinedUpdates {
     this.#begin(next.operation, next.plan).then(resolve, reject);
   }
 
-  #timeIsUp(update: WaitingUpdate): void {
+  #onDeadline(update: WaitingUpdate): void {
     const { made, operation, response } = update;
     if (made === undefined) {
       const key = this.#keys.get(nameOf(operation.recordKey));
@@ -211,6 +211,6 @@ function areAlike(first: UpdateOperation, other: UpdateOperation): boolean {
     first.durability === other.durability &&
     first.handoff === other.handoff &&
     areSameStrengths(first.strength, other.strength) &&
-    other.deadlineMs - first.deadlineMs <= lessPatientMsMax
+    other.deadlineMs - first.deadlineMs <= deadlineSkewMsMax
   );
 }

@@ -58,10 +58,10 @@ export class Coordinator implements Coordination {
   constructor(dependencies: CoordinatorDependencies, options: ReadCoordinatorOptions & ReadRepairOptions) {
     const lists = new PreferenceLists(dependencies);
     const repairs = new ReadRepair({ ...dependencies, lists }, options);
-    const planAnew = (operation: WriteOperation): WritePlan => this.#plan(operation, 'begun');
+    const replan = (operation: WriteOperation): WritePlan => this.#plan(operation, 'begun');
     const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskResponded(error));
-    const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.timeIsUp());
-    this.#deps = { ...dependencies, lists, repairs, planAnew, storing, deadlines };
+    const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.onDeadline());
+    this.#deps = { ...dependencies, lists, repairs, replan, storing, deadlines };
     this.#reads = new ReadCoordinator(this.#deps, options);
     this.#sharedReads = new SharedReads({
       env: dependencies.env,
@@ -79,7 +79,7 @@ export class Coordinator implements Coordination {
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
     if (result.kind !== 'misplaced') return result;
-    if (await this.#deps.lists.placeableAnew(result.placed, operation.deadlineMs))
+    if (await this.#deps.lists.waitForNewerMap(result.placed, operation.deadlineMs))
       return await this.write(operation);
     throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
   }
@@ -96,7 +96,7 @@ export class Coordinator implements Coordination {
   /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
   async #passOn(
     operation: WriteOperation,
-    { placed, groups, fallbacks, standsIn }: WritePlan,
+    { placed, groups, fallbacks, mayActAsFallback }: WritePlan,
   ): Promise<WriteResult | MisplacedWrite> {
     const required = mostResponses(groups);
     const replicasUp = this.#deps.lists.up(placed.coordinatingReplicas);
@@ -105,7 +105,8 @@ export class Coordinator implements Coordination {
       if (forwarded.kind === 'forwarded') return forwarded;
       if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
         return { kind: 'misplaced', placed };
-      if (!standsIn || 1 + fallbacks.length < required) throw notForwarded(forwarded.failures, required);
+      if (!mayActAsFallback || 1 + fallbacks.length < required)
+        throw notForwarded(forwarded.failures, required);
     }
     return new HintsOnlyWrite(this.#deps, operation, { placed, fallbacks, required }).run();
   }
@@ -118,15 +119,15 @@ export class Coordinator implements Coordination {
     const { groups, hintCounts } = requireLevel(strength, placed.owners, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, bucket.replication) : none;
-    const standsIn = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
-    const others = fallbacks.length + (standsIn ? 1 : 0);
+    const mayActAsFallback = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
+    const others = fallbacks.length + (mayActAsFallback ? 1 : 0);
     const replicasUp = lists.countUp(replicas);
     for (const { nodes, responses } of groups) {
       const alive = (nodes === replicas ? replicasUp : lists.countUp(nodes)) + others;
       if (alive < responses && state === 'new')
         throw new OperationError({ kind: 'not-enough-replicas', required: responses, alive });
     }
-    return { placed, groups, fallbacks, alive: replicasUp + others, standsIn };
+    return { placed, groups, fallbacks, alive: replicasUp + others, mayActAsFallback };
   }
 
   /** Merges an exported record. Rejects with OperationError. */

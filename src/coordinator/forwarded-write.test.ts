@@ -28,7 +28,7 @@ test('a forwarded write that no replica accepted is not applied and reports the 
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ kind: 'not-enough-replicas' });
   cluster.of('c').forwarding = { kind: 'failed', reason: 'overloaded' };
   expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ kind: 'overloaded' });
-  expect(await cluster.end(cluster.write('quorum', { passedOnUnder: 4 }))).toMatchObject({
+  expect(await cluster.end(cluster.write('quorum', { forwardedUnder: 4 }))).toMatchObject({
     kind: 'invalid',
   });
   expect(await cluster.end(cluster.write('quorum', { deadlineMs: 0 }))).toEqual({

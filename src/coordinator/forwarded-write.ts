@@ -17,7 +17,7 @@ const overloadedMs = 100;
 
 /** Tries the nodes in `alive` in order, moving on only if a node definitely did not process the write. */
 export async function forwardWrite(
-  { encodeForwarded, passedOnUnder, deadlineMs }: WriteOperation,
+  { encodeForwarded, forwardedUnder, deadlineMs }: WriteOperation,
   alive: readonly NodeId[],
   { required, placed: { layoutVersion } }: { readonly required: number; readonly placed: Placed },
   { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
@@ -26,7 +26,7 @@ export async function forwardWrite(
   /** No node processed the write. */
   | { readonly kind: 'not-forwarded'; readonly failures: readonly ReplicaFailure[] }
 > {
-  if (passedOnUnder === layoutVersion)
+  if (forwardedUnder === layoutVersion)
     throw invalid(
       'key',
       'the write was forwarded to a node that is not a replica of the key; the nodes disagree about the cluster map',

@@ -66,7 +66,7 @@ export class HintsOnlyWrite {
     this.#deps = dependencies;
     this.#operation = operation;
     this.#plan = plan;
-    this.#timer = dependencies.env.timers.after(this.#remainingMs(), () => this.#timeIsUp());
+    this.#timer = dependencies.env.timers.after(this.#remainingMs(), () => this.#onDeadline());
   }
 
   /** Rejects with OperationError. */
@@ -87,7 +87,7 @@ export class HintsOnlyWrite {
     // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#timer.cancel();
-      this.#timeIsUp();
+      this.#onDeadline();
       return false;
     }
     this.#state = 'storing';
@@ -107,7 +107,7 @@ export class HintsOnlyWrite {
     this.#askOthers(bytes, { kind: 'written', dot, context, versionsHeld: 0, state: record.state, report });
   }
 
-  #timeIsUp(): void {
+  #onDeadline(): void {
     if (this.#state === 'asking') {
       for (const node of this.#waiting) this.#failures.push({ node, reason: 'timed-out' });
       this.#waiting.clear();

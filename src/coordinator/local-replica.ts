@@ -133,10 +133,10 @@ export class LocalReplica implements ReplicaClient {
 
   /** Wraps `done` so that it receives `timed-out` if there is no response within `timeoutMs`. */
   #inTime<Response>(timeoutMs: number, done: (response: Response | FailedCall) => void): typeof done {
-    let isResponded = false;
+    let hasResponded = false;
     const response = (given: Response | FailedCall): void => {
-      if (isResponded) return;
-      isResponded = true;
+      if (hasResponded) return;
+      hasResponded = true;
       timer.cancel();
       done(given);
     };

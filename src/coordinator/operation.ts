@@ -48,7 +48,7 @@ export interface WriteOperation {
   /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
   /** The map version under which the write was forwarded here. It is never forwarded again under the same version. */
-  readonly passedOnUnder: number | undefined;
+  readonly forwardedUnder: number | undefined;
 }
 
 export interface WriteReport {

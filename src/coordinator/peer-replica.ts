@@ -4,7 +4,7 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
 import { type NodeId, replicaId } from '../core/identity.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts';
 import {

@@ -49,7 +49,7 @@ export class ReadCoordinator {
     this.#deps = dependencies;
     this.#options = options;
     const { env, clientOf, metrics } = dependencies;
-    const hedges = new Deadlines<ReadRun>(env, (run) => run.askOneMore());
+    const hedges = new Deadlines<ReadRun>(env, (run) => run.hedgeRead());
     this.#runDeps = { env, clientOf, hedges, onHedge: () => metrics.hedgedReads.add() };
   }
 
@@ -78,7 +78,7 @@ export class ReadCoordinator {
     const first = attempts.findIndex(({ groups }) => lackingGroup(groups, isUp) === undefined);
     if (first < 0) throw tooFewUp((attempts.at(-1) as ReadAttempt).groups, isUp);
     const result = await this.#run(operation, placed, candidates, attempts.slice(first));
-    if (result.kind === 'wrong-layout' && (await lists.placeableAnew(placed, operation.deadlineMs)))
+    if (result.kind === 'wrong-layout' && (await lists.waitForNewerMap(placed, operation.deadlineMs)))
       return await this.read(operation);
     if (result.kind !== 'answer') {
       // A failed read also triggers repair. Otherwise a corrupt record that is only read at ALL would never be repaired.
@@ -158,7 +158,7 @@ export class ReadCoordinator {
     if (found.kind === 'unmet') {
       const { required, answered, failures } = found;
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
-      if (isMisplaced && (await lists.placeableAnew(placed, deadlineMs)))
+      if (isMisplaced && (await lists.waitForNewerMap(placed, deadlineMs)))
         return await this.findWrite(operation, requestId);
       throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered, failures });
     }

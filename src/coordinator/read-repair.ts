@@ -23,7 +23,7 @@ export interface ReadRepairDependencies extends CoordinatorParts {
   /** Rate-limits background repairs. */
   readonly repairThrottle: Throttle;
   /** Called if the local record is corrupt and no other replica has a record to restore it from. */
-  readonly giveUpCorrupt: (recordKey: Uint8Array) => void;
+  readonly discardCorrupt: (recordKey: Uint8Array) => void;
 }
 
 export interface ReadRepairOptions {
@@ -83,7 +83,7 @@ export class ReadRepair {
 
   /** Repairs the replicas that are reachable before the deadline. Never rejects, because the next read tries again. */
   async now(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): Promise<RepairOutcome> {
-    const { lists, metrics, self, giveUpCorrupt } = this.#deps;
+    const { lists, metrics, self, discardCorrupt } = this.#deps;
     // The bucket was deleted while the repair was queued.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
     const { homes: replicas, owners } = lists.place(bucket.name, recordKey);
@@ -109,7 +109,7 @@ export class ReadRepair {
     if (result.kind !== 'answer') return { restorable, isLost: false, hasQuorum: false };
     if (result.repairStarted) metrics.readRepairs.add();
     // The bucket may have been deleted during the read.
-    if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) giveUpCorrupt(recordKey);
+    if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) discardCorrupt(recordKey);
     const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
     return { restorable, isLost: restorable && result.record === undefined, hasQuorum };
   }
@@ -188,7 +188,7 @@ export class ReadRepair {
       };
       const run = new ReadRun({ env, clientOf, onHedge: () => undefined }, options, ended);
       run.start();
-      for (let more = 0; more < moreAsked && !isEnded; more++) run.askOneMore();
+      for (let more = 0; more < moreAsked && !isEnded; more++) run.hedgeRead();
     });
   }
 }

@@ -101,7 +101,7 @@ export class ReadRun {
   }
 
   /** Hedges the read because the responses are slow. */
-  askOneMore(): void {
+  hedgeRead(): void {
     const step = this.#core.hedge();
     if (step.kind === 'ask') this.#deps.onHedge();
     this.#execute(step);
@@ -181,7 +181,7 @@ export class ReadRun {
         this.#record(node, response);
         break;
       case 'digest':
-        this.#core.responseDigest(node, this.#perhapsAnother(response.digest));
+        this.#core.responseDigest(node, this.#maybeAlterDigest(response.digest));
         break;
       case 'failed':
         this.#failed(node, response.reason);
@@ -197,7 +197,7 @@ export class ReadRun {
   }
 
   /** This fault injection is safe because a digest mismatch only makes the run fetch the full record. */
-  #perhapsAnother(digest: Digest): Digest {
+  #maybeAlterDigest(digest: Digest): Digest {
     return this.#deps.env.rarePath('read-digest-differs') ? `${digest} differs` : digest;
   }
 

@@ -68,7 +68,7 @@ export async function importRecord(
       hasSent = true;
       if ((await replicating) === 'stored') return 'merged';
       // The replicas have a newer cluster map. Some of them may have stored the record.
-      if (!(await lists.placeableAnew(placed, deadlineMs)))
+      if (!(await lists.waitForNewerMap(placed, deadlineMs)))
         throw new OperationError({ kind: 'expired', outcome: 'unknown' });
     }
   } catch (error) {

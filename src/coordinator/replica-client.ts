@@ -245,7 +245,7 @@ export class PreferenceLists {
   }
 
   /** Waits for a newer cluster map. Returns false if the deadline passes first. */
-  async placeableAnew({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
+  async waitForNewerMap({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
     const { env, layout } = this.#deps;
     const arrival = new AbortController();
     void layout.reached(layoutVersion + 1).then(() => arrival.abort());

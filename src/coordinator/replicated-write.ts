@@ -6,10 +6,10 @@
  * the write, the same version is resent to the new replicas and the count starts over.
  */
 
-import { versionsBeside } from '../core/causality/record.ts';
+import { siblingsIncluding } from '../core/causality/record.ts';
 import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { OperationError, type ReplicaFailureReason, unmetLevel } from '../core/coordinator/failure.ts';
-import { type FallbackNode, WriteCore } from '../core/coordinator/write-core.ts';
+import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import { type FallbackNode, WriteCore, writeFailure } from '../core/coordinator/write-core.ts';
 import {
   type CoordinatedWrite,
   failureOfWrite,
@@ -40,7 +40,7 @@ export interface WritePlan {
   /** The number of nodes that were available when the write arrived. Used in errors. */
   readonly alive: number;
   /** True if this node may act as a fallback node for the write. */
-  readonly standsIn: boolean;
+  readonly mayActAsFallback: boolean;
 }
 
 /** The cluster map changed before the write started, so nothing was written. */
@@ -63,7 +63,7 @@ export interface LeftHints {
 
 export interface ReplicatedWriteDependencies extends CoordinatorParts {
   /** Replans a write that has already started, using the current cluster map. */
-  readonly planAnew: (operation: WriteOperation) => WritePlan;
+  readonly replan: (operation: WriteOperation) => WritePlan;
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
   readonly repairs: Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
@@ -75,7 +75,7 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
 
 /** The parts of a version that the response needs. The record's many objects are dropped to reduce GC pressure. */
 interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
-  /** See `versionsBeside`. */
+  /** See `siblingsIncluding`. */
   readonly versionsHeld: number;
   /** The CRDT state, for the response to an update. */
   readonly state: TypedState | undefined;
@@ -134,7 +134,7 @@ export class ReplicatedWrite {
   /** True if a replica reported a corrupt record before the version was stored locally. */
   #isCorruptEarly = false;
   /** The replicas for which a fallback node has stored a hint or has been asked to. */
-  #stoodInFor: Set<NodeId> | undefined;
+  #fallbackTargets: Set<NodeId> | undefined;
   /** The replicas for which this node has stored a hint. */
   #left: Set<NodeId> | undefined;
 
@@ -169,7 +169,7 @@ export class ReplicatedWrite {
     // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#deps.deadlines.delete(this);
-      this.timeIsUp();
+      this.onDeadline();
       return;
     }
     const { placed } = this.#plan;
@@ -191,7 +191,7 @@ export class ReplicatedWrite {
     if (outcome.kind === 'written') {
       const { dot, context, bytes, replayed, record } = outcome;
       const { state } = record;
-      this.#made = { dot, context, bytes, replayed, versionsHeld: versionsBeside(record, dot), state };
+      this.#made = { dot, context, bytes, replayed, versionsHeld: siblingsIncluding(record, dot), state };
       checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);
       if (stored === undefined) this.#stored(this.#made);
@@ -315,18 +315,18 @@ export class ReplicatedWrite {
     this.#ahead = ahead;
     const { lists } = this.#deps;
     lists
-      .placeableAnew(this.#plan.placed, this.#operation.deadlineMs)
+      .waitForNewerMap(this.#plan.placed, this.#operation.deadlineMs)
       .then((isPlaceable) => {
         this.#ahead = undefined;
-        if (isPlaceable) this.#sendAnew();
+        if (isPlaceable) this.#resend();
         else for (const each of ahead) this.#missed(each);
       })
       .catch(this.#response.reject);
   }
 
   /** Resends the version to the replicas under the new map, even if the caller has timed out. */
-  #sendAnew(): void {
-    this.#plan = this.#deps.planAnew(this.#operation);
+  #resend(): void {
+    this.#plan = this.#deps.replan(this.#operation);
     const core = this.#send(this.#made as MadeVersion);
     // This node has the version regardless of the map.
     if (this.#state !== 'counting') return;
@@ -350,7 +350,7 @@ export class ReplicatedWrite {
     this.#decide(core);
   }
 
-  timeIsUp(): void {
+  onDeadline(): void {
     if (this.#state === 'counting' && this.#sent !== undefined) {
       this.#sent.core.expire();
       this.#decide(this.#sent.core);
@@ -402,7 +402,7 @@ export class ReplicatedWrite {
     const { bucket, recordKey, deadlineMs } = this.#operation;
     const merge = { origin: 'write', sync: this.#sync } as const;
     for (let tries = 0; tries < storeAgainTries; tries++) {
-      const { placed } = this.#deps.planAnew(this.#operation);
+      const { placed } = this.#deps.replan(this.#operation);
       const corruption = replica.corruptionOf(recordKey);
       const response = await new Promise<MergeResponse>((resolve) =>
         clientOf(self).merge(recordKey, bytes, merge, this.#remainingMs(), resolve, placed.layoutVersion),
@@ -425,15 +425,15 @@ export class ReplicatedWrite {
     const { clientOf, hints } = this.#deps;
     const { bytes } = this.#made as MadeVersion;
     const { timeoutMs } = this.#sent as SentVersion;
-    this.#stoodInFor ??= new Set();
-    this.#stoodInFor.add(target);
+    this.#fallbackTargets ??= new Set();
+    this.#fallbackTargets.add(target);
     const { recordKey } = this.#operation;
     const mark = hints.markOf(target);
     clientOf(fallback).keepHint(target, recordKey, bytes, mark, timeoutMs, (response) => {
-      if (response.kind === 'stored') core.stoodIn(fallback);
+      if (response.kind === 'stored') core.fallbackStored(fallback);
       else {
         core.fallbackFailed(fallback, response.kind === 'full' ? 'overloaded' : response.reason);
-        this.#stoodInFor?.delete(target);
+        this.#fallbackTargets?.delete(target);
       }
       this.#decide(core);
       // Store a hint whether or not the replica has failed by now. A hint is harmless if the replica has the record.
@@ -450,7 +450,7 @@ export class ReplicatedWrite {
 
   /** Stores one hint for a replica that may have missed the write, unless a fallback node is responsible for it. */
   #missed(replica: NodeId): void {
-    if (this.#stoodInFor?.has(replica) === true || this.#left?.has(replica) === true) return;
+    if (this.#fallbackTargets?.has(replica) === true || this.#left?.has(replica) === true) return;
     this.#left ??= new Set();
     this.#left.add(replica);
     const { bytes } = this.#made as MadeVersion;
@@ -461,9 +461,4 @@ export class ReplicatedWrite {
   #remainingMs(): number {
     return Math.max(1, this.#operation.deadlineMs - this.#deps.env.clock.monotonicMs());
   }
-}
-
-function writeFailure({ shortfall, failures }: WriteCore, alive: number): OperationError {
-  // The coordinating replica has the write even if all other replicas failed.
-  return unmetLevel({ outcome: 'unknown', ...shortfall, alive, failures });
 }

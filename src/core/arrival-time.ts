@@ -4,7 +4,7 @@
  */
 
 /** The process counts as paused if `alive` isn't called for longer than this. */
-const standstillMs = 500;
+const stallMs = 500;
 /** The time that a process needs after a pause to read its backlog. */
 const catchUpMs = 250;
 
@@ -18,9 +18,9 @@ export class ArrivalTime {
     this.#aliveMs = nowMs;
   }
 
-  /** Must be called several times within `standstillMs`. */
+  /** Must be called several times within `stallMs`. */
   alive(nowMs: number): void {
-    if (nowMs - this.#aliveMs > standstillMs) {
+    if (nowMs - this.#aliveMs > stallMs) {
       this.#stoodFromMs = this.#aliveMs;
       this.#caughtUpMs = nowMs + catchUpMs;
     }

@@ -54,14 +54,13 @@ export class TaskGroup {
   /** Runs `task` every `intervalMs`. Skips a run while the previous one is still in progress. */
   every(intervalMs: number, task: Task): Timer {
     let isRunning = false;
-    return this.#track(
-      this.#timers.every(intervalMs, async () => {
-        if (isRunning) return;
-        isRunning = true;
-        await this.run(task);
-        isRunning = false;
-      }),
-    );
+    const runOnce = async (): Promise<void> => {
+      if (isRunning) return;
+      isRunning = true;
+      await this.run(task);
+      isRunning = false;
+    };
+    return this.#track(this.#timers.every(intervalMs, () => void runOnce()));
   }
 
   /** Aborts the signal, cancels the timers, and resolves when all tasks have finished. */

@@ -1,6 +1,6 @@
 /** Enforces the permissions that each method requires. Authentication and role lookup happen elsewhere. */
 
-import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
+import type { CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
 import type { Permission } from '../core/access/permission.ts';
 import type { Failure } from '../core/coordinator/failure.ts';
 import { callerAt } from '../tls/connection-caller.ts';
@@ -9,7 +9,7 @@ import type { IncomingCall } from './incoming-call.ts';
 export interface CallerAccess {
   /** Resolves when `rightsOf` can identify the sender of this header. Returns undefined if it already can. */
   verify(authorization: string | undefined): Promise<void> | undefined;
-  rightsOf(shown: ShownCredentials): CallerRights;
+  rightsOf(shown: PresentedCredentials): CallerRights;
 }
 
 /** Continues a call once its caller is identified. This is synchronous, except for a new token from an external issuer. */

@@ -5,7 +5,7 @@ import type { StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../core/access/caller-rights.ts';
 
 /** The credentials in a call's headers. Calls with the same headers on one connection may share this object. */
-export interface ShownHeaders {
+export interface PresentedCredentials {
   readonly authorization: string | undefined;
   /** The caller's rights, cached on first use. */
   rights?: CallerRights;
@@ -15,7 +15,7 @@ export interface ShownHeaders {
 export interface IncomingCall {
   /** Identifies the connection for fair queuing. */
   readonly connection: object;
-  readonly shown: ShownHeaders;
+  readonly shown: PresentedCredentials;
   /** Returns the size of the request headers, excluding protocol headers. */
   headerBytes(): number;
   /** Returns true if the client's gRPC library marked this call as an automatic retry. */

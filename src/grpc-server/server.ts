@@ -97,7 +97,7 @@ export async function startServer(
   const methods = new Map<string, Method>();
   for (const each of [...services, healthService, ...reflection]) {
     for (const { path, method, type, handle, take } of routesOf(parts, each)) {
-      grpc.register(path, handle, asItIs, asItIs, type);
+      grpc.register(path, handle, passThrough, passThrough, type);
       methods.set(path, method);
       if (take !== undefined) unary.set(path, take);
     }
@@ -241,6 +241,6 @@ function listen(listener: NetServer, options: ServerOptions): Promise<void> {
  * Passes messages through. Handlers decode requests after admission and encode their own responses, so that both sizes can be
  * counted.
  */
-function asItIs(bytes: Buffer): Buffer {
+function passThrough(bytes: Buffer): Buffer {
   return bytes;
 }

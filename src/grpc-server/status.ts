@@ -44,7 +44,7 @@ export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
   const own = ownStatusOf(failure, attempt);
   // Every node rejects a malformed message, so the earlier attempts were rejected too.
   const isUnreadable = failure.kind === 'invalid' && failure.field === 'message';
-  return withDoubt(own, isUnreadable ? { ...attempt, isRetry: false } : attempt);
+  return withUnknownOutcome(own, isUnreadable ? { ...attempt, isRetry: false } : attempt);
 }
 
 /**
@@ -54,7 +54,7 @@ export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
  * nothing, because the write may still be in flight. Likewise, a stream's status is all that the client learns about operations
  * without a result.
  */
-function withDoubt(item: ItemStatus, attempt: Attempt): ItemStatus {
+function withUnknownOutcome(item: ItemStatus, attempt: Attempt): ItemStatus {
   const { code, message, detail } = item;
   const { isRetry, endsOthers } = attempt;
   if (!isRetry && endsOthers !== true) return item;
@@ -76,7 +76,7 @@ function withDoubt(item: ItemStatus, attempt: Attempt): ItemStatus {
 export function itemStatusOfUnread(code: status, message: string, attempt: Attempt): ItemStatus {
   const reason = code === status.RESOURCE_EXHAUSTED ? 'too-large' : 'invalid-request';
   const own = ownStatusOf({ kind: 'invalid', reason, field: 'message', problem: message }, attempt);
-  return withDoubt({ ...own, code, message }, attempt);
+  return withUnknownOutcome({ ...own, code, message }, attempt);
 }
 
 /** Returns the status of this attempt alone, ignoring earlier attempts. */
@@ -140,7 +140,7 @@ export function itemStatusOfError(
   reportIncident: ReportIncident,
 ): ItemStatus {
   // The node that executed this attempt is unaware of the earlier attempts.
-  if (error instanceof StatusError) return withDoubt(error.item, attempt);
+  if (error instanceof StatusError) return withUnknownOutcome(error.item, attempt);
   if (error instanceof OperationError) return itemStatusOf(error.failure, attempt);
   const unknown = attempt.kind === 'write';
   return {
@@ -166,7 +166,7 @@ export function itemStatusOfError(
 export const detailsTrailer = 'grpc-status-details-bin';
 /** The trailer that sets a gRPC library's retry delay in milliseconds. A negative value forbids the retry (gRFC A6). */
 export const pushbackTrailer = 'grpc-retry-pushback-ms';
-export const neverRepeat = '-1';
+export const neverRetry = '-1';
 
 const errorDetailType = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
@@ -185,7 +185,7 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
       details: [{ typeUrl: errorDetailType, value: ErrorDetail.encode(detail).finish() }],
     }).finish();
     metadata.set(detailsTrailer, Buffer.from(packed.buffer, packed.byteOffset, packed.byteLength));
-    const pushback = isRepeatable && !finalCodes.has(code) ? pushbackOf(detail) : neverRepeat;
+    const pushback = isRepeatable && !finalCodes.has(code) ? pushbackOf(detail) : neverRetry;
     if (pushback !== undefined) metadata.set(pushbackTrailer, pushback);
   }
   return { code, details, metadata };
@@ -193,11 +193,11 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
 
 /** Returns undefined to leave the retry delay to the library. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
-  if (!safeToRetry || finalReasons.has(reason)) return neverRepeat;
+  if (!safeToRetry || finalReasons.has(reason)) return neverRetry;
   // This attempt may have run into the result of an earlier attempt. In that case, a replica that has seen the request ID returns
   // the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
-  if (keyReasons.has(reason) && !inDoubt) return neverRepeat;
+  if (keyReasons.has(reason) && !inDoubt) return neverRetry;
   if (retryAfter === undefined) return undefined;
   return String(Math.ceil(retryAfter.seconds * 1000 + retryAfter.nanos / 1_000_000));
 }

@@ -72,7 +72,7 @@ export class ConnectionLife {
   }
 
   /** Calls back when a ping confirms that the peer has received everything sent so far, or when the ping times out. */
-  whenHeard(listener: () => void): void {
+  whenPingAcked(listener: () => void): void {
     const { env, ping } = this.#dependencies;
     this.#onHeard = listener;
     ping(goodbyeData);

@@ -120,7 +120,7 @@ export class Output {
   }
 
   /** Calls back when the frames queued so far are written to the socket, or the socket is destroyed. */
-  onceTaken(listener: () => void): void {
+  onceFlushed(listener: () => void): void {
     this.#waiting.push(listener);
     this.#flushLater();
   }

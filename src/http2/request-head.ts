@@ -15,7 +15,7 @@ export interface RequestHead {
   plan?: unknown;
 }
 
-export type HeadFault = 'too-large' | 'malformed';
+export type HeaderError = 'too-large' | 'malformed';
 
 /** Longer blocks are not cached. */
 const blockBytesMax = 512;
@@ -33,7 +33,7 @@ export class HeadReader {
     this.#decoder = decoder;
   }
 
-  read(bytes: Buffer, start: number, end: number): RequestHead | HeadFault {
+  read(bytes: Buffer, start: number, end: number): RequestHead | HeaderError {
     const decoder = this.#decoder;
     if (this.#generation !== decoder.generation) {
       this.#generation = decoder.generation;

@@ -31,7 +31,7 @@ export class ServerConnection extends Connection {
     this.#isClosing = true;
     this.output.goaway(windowMax, errorCodes.none, reason);
     // Once the ping is acknowledged, every stream that the client opened before seeing the GOAWAY has arrived.
-    this.life.whenHeard(() => {
+    this.life.whenPingAcked(() => {
       this.servedUntil = this.lastStreamId;
       this.output.goaway(this.servedUntil, errorCodes.none, reason);
       this.endIfDone();
@@ -53,10 +53,10 @@ export class ServerConnection extends Connection {
     if (id <= this.lastStreamId || (id & 1) === 0) {
       // Decode even if the stream is closed, because all streams share the header table.
       const fields = this.decoder.decode(bytes, start, end);
-      const areWell = endStream && !dependsOnItself && fields !== undefined && areTrailers(fields);
+      const areValidTrailers = endStream && !dependsOnItself && fields !== undefined && areTrailers(fields);
       // 8.1: gRPC doesn't use request trailers, so their fields are ignored.
       const stream = this.streamOf(id);
-      if (areWell) stream?.halfClose();
+      if (areValidTrailers) stream?.halfClose();
       else if (stream !== undefined) this.streamError(stream, errorCodes.protocol);
       return;
     }

@@ -153,7 +153,7 @@ export class Http2Stream implements SendingStream {
       }
       if (length === left) {
         this.#pieces?.shift();
-        if (output.isCongested && piece.taken !== undefined) output.onceTaken(piece.taken);
+        if (output.isCongested && piece.taken !== undefined) output.onceFlushed(piece.taken);
         else piece.taken?.();
       }
       return 'more';
@@ -178,7 +178,7 @@ export class Http2Stream implements SendingStream {
     if (!this.isHalfClosed) this.#host.output.reset(this.id, errorCodes.none);
     this.closed = true;
     this.#host.forget(this);
-    this.#host.output.onceTaken(() => this.#over(errorCodes.none));
+    this.#host.output.onceFlushed(() => this.#over(errorCodes.none));
   }
 
   /** Resets the stream (5.4.2). The name matches node:http2. */

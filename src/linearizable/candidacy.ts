@@ -95,7 +95,7 @@ export class Candidacy {
       if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
       // Don't start a hopeless election. Its promises would keep acceptors from copying older records from each other, and there
       // might be no leader to rewrite those records.
-      if (!this.#isMajorityThere(groups)) return undefined;
+      if (!this.#isMajorityConnected(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
         return onTaken(new Leadership(round, groups));
@@ -137,7 +137,7 @@ export class Candidacy {
     return false;
   }
 
-  #isMajorityThere(groups: OwnerGroups): boolean {
+  #isMajorityConnected(groups: OwnerGroups): boolean {
     const { owners, client } = this.#parts;
     return isMajority(groups, (store) => {
       const node = owners.nodeOf(store);

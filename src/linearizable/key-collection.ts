@@ -11,7 +11,7 @@ import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
-import { type Leaders, quietMsMax } from './leaders.ts';
+import { drainTimeoutMs, type Leaders } from './leaders.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface KeyCollectionDependencies {
@@ -62,6 +62,7 @@ export class KeyCollection {
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }
     await place.execute(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);
-    if (isOfThisRound && place.ageMs > this.#roundMsMin) await place.endQuietly('renewed', quietMsMax);
+    if (isOfThisRound && place.ageMs > this.#roundMsMin)
+      await place.stepDownWhenIdle('renewed', drainTimeoutMs);
   }
 }

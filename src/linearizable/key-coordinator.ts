@@ -27,7 +27,7 @@ import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
 import { type KeyLed, type LeadKey, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
@@ -47,7 +47,7 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
 /** A leader that has been silent for this long counts as dead. */
 const silentMsMax = 1_000;
 /** Even a healthy leader may miss a deadline that is shorter than this. */
-const hurriedMsMax = 250;
+const shortDeadlineMs = 250;
 const majorityAdvice = 'A linearizable key needs a majority of its replicas. Try again when more are up';
 /** The delays are random, so that nodes that compete for leadership don't retry at the same time. */
 const retryDelays = { msMin: 2, msMax: 50 };
@@ -137,11 +137,11 @@ export class KeyCoordinator implements KeyOperations {
       if (led.kind === 'not-leading') this.#routes.named(key, route.node, led.leader);
       return;
     }
-    await this.tendHere(key, route.replaces, begin, deadlineMs);
+    await this.repairHere(key, route.replaces, begin, deadlineMs);
   }
 
   /** Like `tend`, but only if this node is or can become the leader. Otherwise resolves with the known leader. */
-  async tendHere(
+  async repairHere(
     key: AskedKey,
     replaces: number,
     begin: typeof repairRecord,
@@ -303,9 +303,9 @@ export class KeyCoordinator implements KeyOperations {
       const passed: PassedOperation = { key, route, sentMs };
       this.#silences.add(passed, sentMs + silentMsMax);
       const responded = (outcome: CallOutcome): void => {
-        const isExcused = timeoutMs < hurriedMsMax || (this.#respondedMs.get(node) ?? 0) > sentMs;
+        const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // A short call that timed out stays in `#silences`. Otherwise short calls alone would never reveal a dead leader.
-        if (outcome.kind !== 'timed-out' || timeoutMs >= hurriedMsMax) this.#silences.delete(passed);
+        if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);

@@ -19,7 +19,7 @@ test('does not loop on a record that cannot be repaired yet', async () => {
         maintenance.damaged(key, 3);
         maintenance.damaged(key, 3, { owner: 1, damage: 7 });
       },
-      tendHere: () => expect.unreachable(),
+      repairHere: () => expect.unreachable(),
     },
     throttle: unthrottled,
     layout: { bucketOf: () => putOperation.bucket, step: undefined },

@@ -19,7 +19,7 @@ import type { KeyCoordinator } from './key-coordinator.ts';
 
 export interface KeyMaintenanceDependencies {
   readonly env: Pick<Env, 'clock'>;
-  readonly keyCoordinator: Pick<KeyCoordinator, 'tend' | 'tendHere'>;
+  readonly keyCoordinator: Pick<KeyCoordinator, 'tend' | 'repairHere'>;
   readonly throttle: Throttle;
   readonly layout: Pick<ClusterLayout, 'bucketOf' | 'step'>;
   readonly log: Logger;
@@ -33,7 +33,7 @@ interface Waiting {
 
 const keysMax = 10_000;
 const workersMax = 16;
-const tendMsMax = 5_000;
+const repairTimeoutMs = 5_000;
 const repairMsMin = 1_000;
 
 export class KeyMaintenance {
@@ -84,7 +84,7 @@ export class KeyMaintenance {
     { replaces, damagedStore: owner, damage: corruption }: LeadKey,
   ): Promise<KnownLeader | undefined> {
     const begin = this.#begin(owner === 0 ? undefined : { owner, damage: corruption });
-    return this.#deps.keyCoordinator.tendHere(key, replaces, begin, this.#deadlineMs);
+    return this.#deps.keyCoordinator.repairHere(key, replaces, begin, this.#deadlineMs);
   }
 
   #begin(corruption: ReportedCorruption | undefined): typeof repairRecord {
@@ -98,7 +98,7 @@ export class KeyMaintenance {
   }
 
   get #deadlineMs(): number {
-    return this.#nowMs + tendMsMax;
+    return this.#nowMs + repairTimeoutMs;
   }
 
   #remember(name: string, isReported: boolean): void {

@@ -57,7 +57,7 @@ test('a leader does not step down while it waits only for its slowest acceptor',
   });
   await coordinator.execute(put);
   asked = 0;
-  const tended = coordinator.tendHere(coordinator.keyOf(put.recordKey, 3), 0, repairRecord, 5_000);
+  const tended = coordinator.repairHere(coordinator.keyOf(put.recordKey, 3), 0, repairRecord, 5_000);
   await tick();
   env.advance(5_000);
   await tended;

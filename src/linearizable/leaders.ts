@@ -24,7 +24,7 @@ const watchMs = majorityMsMax / 4;
 /** How often leaders hand partitions back to their first replicas and commit keys whose writes timed out. */
 const cleanupMs = 60_000;
 /** How long a leader waits for in-flight requests before ending its term. */
-export const quietMsMax = 100;
+export const drainTimeoutMs = 100;
 
 export class Leaders implements BackgroundService {
   readonly #deps: LeadersDependencies;
@@ -126,7 +126,7 @@ export class Leaders implements BackgroundService {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
       if (first !== undefined && first !== self && client.isResponding(first))
-        void lead.endQuietly('handed-back', quietMsMax);
+        void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
     }
   }
 }

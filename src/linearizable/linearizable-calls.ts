@@ -49,7 +49,7 @@ export interface LinearizableCallsDependencies {
 export type LinearizableCalls = Required<Pick<PeerCallHandlers, 'askOwner' | 'leadKey'>>;
 
 const nothing = new Uint8Array(0);
-const unsaidResponse: OwnerAnswer = {
+const emptyResponse: OwnerAnswer = {
   kind: OwnerAnswer_Kind.KIND_UNSPECIFIED,
   stamp: 0,
   record: nothing,
@@ -139,16 +139,16 @@ function responseMessage(reply: OwnerReply): OwnerAnswer {
   switch (reply.kind) {
     case 'done': {
       const { stamp, floor, record = nothing } = reply;
-      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
     }
     case 'refused': {
       const { round, leader } = reply;
       const whose = { leaderStore: leader?.store ?? 0, leaderProcess: leader?.process ?? 0 };
-      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
     }
     case 'damaged':
-      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
     case 'other-store':
-      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
   }
 }

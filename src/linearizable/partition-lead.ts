@@ -60,7 +60,7 @@ export interface RequestProgress {
 export const majorityMsMax = 1_000;
 /** A node with a longer disk queue doesn't lead. Followers accept the same amount from one leader (`PeerServerOptions`). */
 const queuedBytesMax = 64 * 2 ** 20;
-const handBackLookMs = 2;
+const drainPollMs = 2;
 const contendedUsers = 16;
 
 export class PartitionLead {
@@ -229,13 +229,13 @@ export class PartitionLead {
    * Ends the term after in-flight requests finish, and holds new requests until then. The next leader is the first replica, or this
    * node with a new ballot.
    */
-  async endQuietly(why: 'handed-back' | 'renewed', waitMs: number): Promise<void> {
+  async stepDownWhenIdle(why: 'handed-back' | 'renewed', waitMs: number): Promise<void> {
     if (this.present === undefined || this.#ending !== undefined) return;
     this.#ending = Promise.withResolvers();
     const { clock, timers } = this.#parts;
     const untilMs = clock.monotonicMs() + waitMs;
     try {
-      while (this.#requests > 0 && clock.monotonicMs() < untilMs) await sleep(timers, handBackLookMs);
+      while (this.#requests > 0 && clock.monotonicMs() < untilMs) await sleep(timers, drainPollMs);
       if (this.#requests > 0 || this.present === undefined) return;
       if (why === 'handed-back') this.#candidacy.rest(majorityMsMax);
       this.#end(why);

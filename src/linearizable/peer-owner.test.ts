@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
 import type { AskedResponse } from '../core/linearizable/owner-query.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { askPeer } from './peer-owner.ts';
 

@@ -12,7 +12,7 @@ import { loadHash64 } from '../env/xxhash.ts';
 import { Hello, Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { silentLogger } from '../observe/log.ts';
-import type { CallOutcome } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { Peers } from './peers.ts';

@@ -2,9 +2,9 @@
 
 import type { GossipState, MemberNews } from '../core/membership/gossip-state.ts';
 import {
+  encodeFormatEntry,
   firstFormat,
   formatIn,
-  formatNews,
   formatToHold,
   formatToWrite,
   type StorageFormats,
@@ -188,7 +188,7 @@ export class FormatAgreement {
     if (Math.max(this.#target(), this.#stored) <= firstFormat) return;
     this.#deps.gossip.state.set(
       formatEntry,
-      formatNews(this.#stored, this.#options.generation, this.writable),
+      encodeFormatEntry(this.#stored, this.#options.generation, this.writable),
     );
   }
 }

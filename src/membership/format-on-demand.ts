@@ -14,7 +14,7 @@ export interface FormatOnDemandDependencies {
 }
 
 /** This node's view of the format negotiation. */
-export interface FormatOutlook {
+export interface FormatNegotiationView {
   /** Checks whether the switch has become possible. */
   consider(): void;
   /** Returns a reason for each member that prevents the switch, such as `n3 is not up`. */
@@ -27,7 +27,7 @@ const agreementMsMax = 5_000;
 export class FormatOnDemand {
   readonly #deps: FormatOnDemandDependencies;
   readonly #waiting = new Set<() => void>();
-  #outlook: FormatOutlook | undefined;
+  #outlook: FormatNegotiationView | undefined;
   #isTaken = false;
   /** The obstacles at the time of the last rejected request. */
   #rejectedFor = '';
@@ -51,7 +51,7 @@ export class FormatOnDemand {
   }
 
   /** Called once the other members are known. */
-  follow(outlook: FormatOutlook): void {
+  follow(outlook: FormatNegotiationView): void {
     this.#outlook = outlook;
   }
 

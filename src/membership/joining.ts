@@ -14,7 +14,7 @@ export interface JoiningDependencies {
 }
 
 /** How often a node logs that it is waiting for approval. */
-const judgesToldMs = 60_000;
+const approvalLogIntervalMs = 60_000;
 
 export class Joining {
   readonly #deps: JoiningDependencies;
@@ -39,7 +39,7 @@ export class Joining {
           `this node will not serve requests until ${[...this.#awaited].join(', ')} ${assessment}`,
         );
       tell();
-      this.#timer = env.timers.every(judgesToldMs, tell);
+      this.#timer = env.timers.every(approvalLogIntervalMs, tell);
     } else this.#timer = env.timers.after(waitMs, () => this.#join());
     if (this.#awaited.size === 0) this.#join();
   }

@@ -11,13 +11,14 @@ import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../peer-link/hello.ts';
-import { PeerLink, type PeerLinkDependencies } from '../peer-link/peer-link.ts';
+import type { PeerLinkDependencies } from '../peer-link/link-options.ts';
+import { PeerLink } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
 import type { PeerCallHandlers, PeerServerDependencies } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { addressEntry, NodeGossip, type NodeGossipDependencies } from './gossip/node-gossip.ts';
 import { Joining, type JoiningDependencies } from './joining.ts';
-import { Heartbeats, type HeartbeatsDependencies, isWhereItWas } from './liveness/heartbeats.ts';
+import { Heartbeats, type HeartbeatsDependencies, hasSameAddress } from './liveness/heartbeats.ts';
 import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
 import { PeerLocator, type PeerLocatorDependencies } from './peer-locator.ts';
@@ -46,7 +47,7 @@ const suspectPenaltyMs = 60_000;
 /** How many heartbeat intervals a starting node waits for its peers. It's ample for a handshake, but barely delays startup. */
 const joinIntervals = 2;
 /** How long a former member stays connected. Its calls are rejected for using an old map, which prompts it to fetch the new one. */
-const farewellMs = 10_000;
+const formerMemberGraceMs = 10_000;
 
 interface Links {
   readonly member: MemberConfig;
@@ -342,7 +343,7 @@ export class Peers {
     this.#heartbeats.follow();
     const gone: NodeId[] = [];
     for (const { member, data, background } of [...this.#links.values()]) {
-      if (isWhereItWas(member, layout)) continue;
+      if (hasSameAddress(member, layout)) continue;
       if (!layout.isMember(member.id)) gone.push(member.id);
       // Remove the link first, so that closing it isn't reported as a peer failure.
       this.#links.delete(member.id);
@@ -364,7 +365,7 @@ export class Peers {
       this.#joining.left(node, notAccepted);
     }
     this.#farewell?.cancel();
-    this.#farewell = this.#deps.env.timers.after(farewellMs, () => {
+    this.#farewell = this.#deps.env.timers.after(formerMemberGraceMs, () => {
       for (const server of this.#servers) server.recheck();
     });
   }

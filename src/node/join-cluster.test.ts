@@ -27,6 +27,6 @@ storage: { path: ${path} }
   ]);
   expect((await ask('metrics'))?.status).toBe(200);
   givenUp.resolve(undefined);
-  await expect(joining).rejects.toMatchObject({ name: 'JoinGivenUp' });
+  await expect(joining).rejects.toMatchObject({ name: 'JoinAbortedError' });
   expect(await ask('healthz')).toBeUndefined();
 });

@@ -15,7 +15,7 @@ import type { Logger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import { GrpcNetwork } from '../peer-link/grpc-network.ts';
 import {
-  JoinGivenUp,
+  JoinAbortedError,
   type WaitToJoinOptions,
   waitToJoin,
 } from '../reconfiguration/cluster-map/wait-to-join.ts';
@@ -50,7 +50,7 @@ export interface JoinClusterOptions {
 
 /**
  * Contacts the seeds in `config.join`. Rejects with JoinError, with IdentityError if the cluster has removed the node, or with
- * JoinGivenUp when `givenUp` resolves.
+ * JoinAbortedError when `givenUp` resolves.
  */
 export async function joinCluster(
   config: Config,
@@ -156,7 +156,7 @@ async function askSeeds(
     const onWaiting = (): void => enough.resolve();
     return await waitToJoin(dependencies, { ...asked, onWaiting, onUnreachable }, enough.promise);
   } catch (error) {
-    if (error instanceof JoinGivenUp) return undefined;
+    if (error instanceof JoinAbortedError) return undefined;
     throw error;
   } finally {
     timer.cancel();

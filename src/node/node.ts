@@ -27,8 +27,8 @@ import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
 /** The caller canceled `Node.start` while the node was waiting for its peers. */
-export class StartGivenUp extends Error {
-  override readonly name = 'StartGivenUp';
+export class StartAbortedError extends Error {
+  override readonly name = 'StartAbortedError';
 }
 
 export class Node {
@@ -61,7 +61,7 @@ export class Node {
 
   /**
    * Opens the HTTP port, the store, the peer links and finally the client port. Rejects with EngineError or IdentityError for a
-   * problem with the data directory, or NetworkError for a port, and leaves nothing open. Rejects with StartGivenUp if `givenUp`
+   * problem with the data directory, or NetworkError for a port, and leaves nothing open. Rejects with StartAbortedError if `givenUp`
    * resolves while the node is waiting for its peers.
    */
   static async start(
@@ -154,7 +154,7 @@ export class Node {
     const failure = await Promise.race([
       peers.joined,
       this.#failed.promise,
-      ...(givenUp === undefined ? [] : [givenUp.then(() => new StartGivenUp())]),
+      ...(givenUp === undefined ? [] : [givenUp.then(() => new StartAbortedError())]),
     ]);
     if (failure !== undefined) throw failure;
     // Every peer that could have detected a rollback has accepted this store.

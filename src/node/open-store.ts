@@ -35,7 +35,7 @@ export async function openStore(
       ...(overrides.newestFormat !== undefined && { newestFormat: overrides.newestFormat }),
     },
   );
-  tellWhatWasFound(store, log, config.storage.path);
+  logRecovery(store, log, config.storage.path);
   store.onFailure((error) => {
     // Writes that arrive during shutdown are rejected too, but that isn't a disk failure.
     if (error.code === 'closed') return;
@@ -54,7 +54,7 @@ export async function openStore(
   return store;
 }
 
-function tellWhatWasFound(store: DataStore, log: Logger, path: string): void {
+function logRecovery(store: DataStore, log: Logger, path: string): void {
   if (store.tailDropped) {
     log.warn(
       'dropped a partially written batch at the end of the log. A power failure can leave one, and its writes were never ' +

@@ -2,7 +2,7 @@
 
 import type { Config } from '../config/config.ts';
 import type { Caller } from '../core/tls/caller.ts';
-import { impostorProblem, type NodeNameOptions } from '../core/tls/node-name.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../core/tls/node-name.ts';
 import type { Env } from '../env/env.ts';
 import { peerChannels } from '../env/network.ts';
 import { httpConnectionsMax } from '../observe/http.ts';
@@ -53,7 +53,7 @@ export function securePorts(
   if (certificate === undefined || key === undefined) return undefined;
   const names: NodeNameOptions = { template: tls.nodeName, cluster: cluster.id };
   const problemOf = (bearer: Caller): string | undefined =>
-    tls.peers === 'off' ? undefined : impostorProblem(bearer, node, names);
+    tls.peers === 'off' ? undefined : nodeNameProblem(bearer, node, names);
   const certificates = new Certificates(
     { env, log },
     {
@@ -91,7 +91,7 @@ export function securePorts(
             tls: http,
             certificates: clientCertificates,
             protocol: 'http/1.1',
-            servesStrangers: true,
+            servesUnauthenticated: true,
             // This port accepts few connections, and health probes must always get one.
             handshakesMax: httpConnectionsMax / 2,
           }),
@@ -106,7 +106,7 @@ export function securePorts(
                 tls: peers === 'required' ? 'required' : 'optional',
                 certificates: 'required',
                 // Unknown callers learn nothing about the cluster. The handshake that follows identifies the node.
-                problemOf: (caller) => impostorProblem(caller, undefined, names),
+                problemOf: (caller) => nodeNameProblem(caller, undefined, names),
                 protocol: 'h2',
                 // Every other node may open all its channels at once.
                 handshakesMax: bounds.handshakesMax + peerChannels.length * members.length,

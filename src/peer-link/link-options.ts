@@ -1,6 +1,7 @@
 /** The settings of a `PeerLink`, and their defaults. */
 
-import type { DialerOptions, DialTarget } from './dialer.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { DialerDependencies, DialerOptions, DialTarget } from './dialer.ts';
 
 export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloTimeoutMs'> {
   /** Default `data`. Use `background` for calls that no client waits for. */
@@ -40,3 +41,14 @@ export const linkDefaults: Required<Omit<PeerLinkOptions, keyof DialTarget | 'he
   callBytesMax: 12 * 1024 * 1024,
   deadlineStepMs: 10,
 };
+
+export interface PeerLinkDependencies extends DialerDependencies {
+  /** Returns the version of the cluster map by which this node places keys. */
+  readonly layoutVersion: () => number;
+  /** Called whenever the peer reports a newer cluster map than this node's. */
+  readonly onNewerMap?: (version: number) => void;
+  /** Called once for each distinct reason that one of the two nodes rejects the other. */
+  readonly onRejected?: (reason: string) => void;
+  /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
+  readonly checkStore?: (peer: Hello) => string | undefined;
+}

@@ -18,29 +18,12 @@ import {
   type ReplicaReply,
 } from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls } from './call-frames.ts';
+import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility } from './compatibility.ts';
-import { Dialer, type DialerDependencies, type Disconnect, type DisconnectReason } from './dialer.ts';
+import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
-import { linkDefaults, type PeerLinkOptions } from './link-options.ts';
-import {
-  type CallBody,
-  type CallOutcome,
-  callBytes,
-  type LostReason,
-  type NotSentReason,
-  peerCalls,
-} from './peer-calls.ts';
-
-export interface PeerLinkDependencies extends DialerDependencies {
-  /** Returns the version of the cluster map by which this node places keys. */
-  readonly layoutVersion: () => number;
-  /** Called whenever the peer reports a newer cluster map than this node's. */
-  readonly onNewerMap?: (version: number) => void;
-  /** Called once for each distinct reason that one of the two nodes rejects the other. */
-  readonly onRejected?: (reason: string) => void;
-  /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
-  readonly checkStore?: (peer: Hello) => string | undefined;
-}
+import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
+import { type CallBody, callBytes, peerCalls } from './peer-calls.ts';
 
 type LinkCounter =
   | 'connects'
@@ -74,7 +57,7 @@ interface Call {
 }
 
 /** A deadline timer that fires this late means that this process stalled. */
-const standstillMs = 1_000;
+const stallMs = 1_000;
 /** ReplicaCall.timeout_ms is a uint32. */
 const timeoutMsMax = 0xffff_ffff;
 
@@ -360,7 +343,7 @@ export class PeerLink {
     this.#deadlineTimer = this.#env.timers.after(this.#options.deadlineStepMs, () => {
       this.#deadlineTimer = undefined;
       this.#expire();
-      this.#giveUpSilent();
+      this.#disconnectIfSilent();
       if (this.#calls.size > 0) this.#watchDeadlines();
     });
   }
@@ -395,11 +378,11 @@ export class PeerLink {
     });
   }
 
-  #giveUpSilent(): void {
+  #disconnectIfSilent(): void {
     if (!this.connected) return;
     const nowMs = this.#env.clock.monotonicMs();
-    const stoodStill = nowMs - this.#watchedMs > this.#options.deadlineStepMs + standstillMs;
-    const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, stoodStill });
+    const hasStalled = nowMs - this.#watchedMs > this.#options.deadlineStepMs + stallMs;
+    const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, hasStalled });
     if (verdict.kind === 'probe') {
       const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
       // The result doesn't matter, because any reply ends the silence.

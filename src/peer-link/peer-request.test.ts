@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import { type CallOutcome, replicaError } from './peer-calls.ts';
+import type { CallOutcome } from './call-outcome.ts';
+import { replicaError } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
 import { request, typedOutcome } from './peer-request.ts';
 

@@ -1,14 +1,8 @@
 /** Peer calls as promises with typed replies. The calls on the hot path use `PeerLink.call` directly, to avoid the promise. */
 
 import type { ReplicaError } from '../gen/kindred/peer/v1/peer.ts';
-import {
-  type CallBody,
-  type CallName,
-  type CallOf,
-  type CallOutcome,
-  peerCalls,
-  type ReplyTo,
-} from './peer-calls.ts';
+import type { CallOutcome } from './call-outcome.ts';
+import { type CallBody, type CallName, type CallOf, peerCalls, type ReplyTo } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
 
 /** The reason that a request has no reply. `error` means that the peer returned an error. */

@@ -3,7 +3,7 @@
 import { createServer, isIP } from 'node:net';
 import { connect } from 'node:tls';
 import { callerOf } from '../core/tls/caller.ts';
-import { impostorProblem, type NodeNameOptions } from '../core/tls/node-name.ts';
+import { type NodeNameOptions, nodeNameProblem } from '../core/tls/node-name.ts';
 import type { Certificates } from '../tls/certificates.ts';
 import { callerAt } from '../tls/connection-caller.ts';
 import type { Gate } from '../tls/gate.ts';
@@ -38,7 +38,7 @@ export function secureSockets(
       // Verify the node name instead of the host name, because a client may run on the same host.
       checkServerIdentity: (_host, { subject, subjectaltname }) => {
         const caller = callerOf(String(subject?.CN ?? ''), subjectaltname);
-        const problem = impostorProblem(caller, nodeAt(address), names);
+        const problem = nodeNameProblem(caller, nodeAt(address), names);
         return problem === undefined ? undefined : new Error(problem);
       },
     });
@@ -54,7 +54,7 @@ export function secureSockets(
     impostor(socket, id) {
       const caller = callerAt({ socket });
       // There is no caller if the gate admitted a plaintext connection.
-      return caller === undefined ? undefined : impostorProblem(caller, id, names);
+      return caller === undefined ? undefined : nodeNameProblem(caller, id, names);
     },
   };
 }

@@ -4,7 +4,7 @@ import { nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
-import type { ChangeWish } from './admin/administration.ts';
+import type { ChangeSpec } from './admin/administration.ts';
 
 const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [
   ReturnType<typeof nodeId>,
@@ -13,7 +13,7 @@ const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [
 ];
 
 /** Plans and applies a change on one member. */
-async function change(cluster: ReconfiguringCluster, wish: ChangeWish, at = 'n1'): Promise<void> {
+async function change(cluster: ReconfiguringCluster, wish: ChangeSpec, at = 'n1'): Promise<void> {
   const { administration } = cluster.member(at).reconfiguration;
   const plan = await administration.plan(wish);
   if (plan.kind === 'refused') throw new Error(plan.reason);

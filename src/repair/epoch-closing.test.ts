@@ -49,7 +49,7 @@ test('compacts old epochs after the exchanges, but not after a new map or a corr
   expect(ground.entriesLeft).toBe(3);
   ground.compare();
   expect(ground.entriesLeft).toBe(2);
-  ground.closing.beginAnew();
+  ground.closing.resetHistory();
   expect(ground.entriesLeft).toBe(3);
   ground.compare();
   expect(ground.entriesLeft).toBe(2);

@@ -6,7 +6,7 @@
 import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId } from '../core/identity.ts';
-import { CompleteHistory, type ToldStore } from '../core/repair/complete-history.ts';
+import { CompleteHistory, type ReportedStore } from '../core/repair/complete-history.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { HintStore } from '../storage/stores/hint-store.ts';
 import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
@@ -52,7 +52,7 @@ export class EpochClosing {
   }
 
   /** The store state that this node reports in an exchange. */
-  get ownStore(): ToldStore {
+  get ownStore(): ReportedStore {
     const { identity, hints } = this.#deps;
     const { replica, newest } = identity.epochs;
     return { replica, newestEpoch: newest.epoch, keepsHints: hints.bytes > 0 };
@@ -65,7 +65,7 @@ export class EpochClosing {
   }
 
   /** Records a successful round of exchanges that covered all data shared with the peer. */
-  compared(peer: NodeId, startedAtMs: number, store: ToldStore): void {
+  compared(peer: NodeId, startedAtMs: number, store: ReportedStore): void {
     // Older releases don't report their store.
     if (store.replica === 0 || this.#deps.layout.step !== undefined) return;
     this.#history.compared(peer, startedAtMs, store);
@@ -73,7 +73,7 @@ export class EpochClosing {
   }
 
   /** Resets the known history. A new cluster map may bring keys with unknown history, and a corrupt record may have lost some. */
-  beginAnew(): void {
+  resetHistory(): void {
     this.#history = new CompleteHistory(this.#options);
   }
 

@@ -43,7 +43,7 @@ export interface LinearizableRecordsDependencies {
 }
 
 /** The maximum number of corruption IDs to track. On overflow, all corrupt records get new IDs and their repairs are redone. */
-const damagesMax = 10_000;
+const corruptionIdsMax = 10_000;
 
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
@@ -51,7 +51,7 @@ export class LinearizableRecords {
   readonly #damages = new Map<string, number>();
   #lastCorruption: number;
   /** Set when the corruption IDs overflow. Until the next restart, the leader then trusts none of this store's records. */
-  #hasForgottenDamages = false;
+  #hasOverflowedCorruptionIds = false;
 
   constructor(dependencies: LinearizableRecordsDependencies) {
     this.#deps = dependencies;
@@ -120,7 +120,7 @@ export class LinearizableRecords {
   /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
   own(key: AskedKey): LinearizableRecord | undefined {
     // Even after a transient read error, this store may lack what the leader wrote during the error.
-    if (this.#hasForgottenDamages) return undefined;
+    if (this.#hasOverflowedCorruptionIds) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key);
     if (newest.kind !== 'found') return undefined;
@@ -174,9 +174,9 @@ export class LinearizableRecords {
   #corruptionOf(name: string): number {
     const known = this.#damages.get(name);
     if (known !== undefined) return known;
-    if (this.#damages.size >= damagesMax) {
+    if (this.#damages.size >= corruptionIdsMax) {
       this.#damages.clear();
-      this.#hasForgottenDamages = true;
+      this.#hasOverflowedCorruptionIds = true;
     }
     this.#lastCorruption++;
     this.#damages.set(name, this.#lastCorruption);

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { brokenDisk, ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
-import { replicaDefaults } from '../../test/support/services/replica-defaults.ts';
+import { siblingBucket as bucket, replicaDefaults } from '../../test/support/services/replica-defaults.ts';
 import { descends, HybridClock } from '../core/causality/clocks.ts';
 import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import type { Causality, WriteIntent } from '../core/causality/coordinated-write.ts';
@@ -11,7 +11,6 @@ import { RequestMemory } from '../core/causality/request-memory.ts';
 import type { CoordinatedWrite } from '../core/coordinator/write-outcome.ts';
 import type { Change } from '../core/crdt/fields.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import { nameOf } from '../env/key-name.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { GroupCommit } from '../storage/engines/group-commit.ts';
@@ -21,20 +20,6 @@ import { sealValue } from '../storage/value-envelope.ts';
 import { RecordCache } from './record-cache.ts';
 import { type PlacedKey, Replica } from './replica.ts';
 
-const bucket: Bucket = {
-  name: 'default',
-  replication: 3,
-  readLevel: 'quorum',
-  writeLevel: 'quorum',
-  durability: 'sync-quorum',
-  handoff: 'strict',
-  conflictPolicy: 'siblings',
-  blindWrite: 'overwrite',
-  siblingsWarn: 25,
-  siblingsMax: 100,
-  ttlMs: undefined,
-  valueBytesMax: 1024,
-};
 const records = { from: Uint8Array.of(1), to: Uint8Array.of(2) };
 const synced = { sync: true, forgetCorrupt: false };
 const repair = { sync: true, restoreCorrupt: true };

@@ -7,7 +7,7 @@ import type { NodeId, PartitionId } from '../core/identity.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { isOfGroup } from '../core/scan/key-range.ts';
+import { isWithinKeyGroup } from '../core/scan/key-range.ts';
 import type { Env } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
@@ -50,7 +50,9 @@ export function bucketScan(deps: BucketScanDependencies): ScanBucket {
     nodes.filter((node) => peers.isUp(node)).sort((a, b) => costMs(a) - costMs(b));
   return (bucket, strength, options) => {
     const { range } = options;
-    const partition = isOfGroup(range) ? partitionOf(tokenOf(hash64, range.from), partitions) : undefined;
+    const partition = isWithinKeyGroup(range)
+      ? partitionOf(tokenOf(hash64, range.from), partitions)
+      : undefined;
     const ownersOf = (each: PartitionId): ScannedOwners => scannedOwners(deps, bucket, strength, each);
     return scanRange(
       { env, layout, throttle, clientOf, nearest },

@@ -5,7 +5,7 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
-import { isInRange, orderOf, rangeBehind } from '../core/scan/key-range.ts';
+import { isInRange, orderOf, rangeAfter } from '../core/scan/key-range.ts';
 import {
   ReplicaError_Kind,
   type ScannedPartition,
@@ -135,7 +135,7 @@ export class PeerPages implements PagesClient {
     const first = responseOf(reply, { ...request, range: ascending });
     if (first.kind === 'failed') return first;
     const rest = (after: Uint8Array): Promise<PagesResponse> =>
-      this.read({ ...request, range: rangeBehind(ascending, after) }, placedBy);
+      this.read({ ...request, range: rangeAfter(ascending, after) }, placedBy);
     return await reversedPage(first.pages[0] as PartitionPage, rest, recordsMax);
   }
 

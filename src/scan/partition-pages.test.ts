@@ -12,7 +12,7 @@ import {
   ScannedRecord,
   ScanPartition,
 } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { StoredEntry } from '../storage/stores/record-store.ts';
 import { PeerPages, pageCalls } from './page-calls.ts';

@@ -97,12 +97,12 @@ export function storedTreeHash(
 ): string | undefined {
   // The trees include writes that are still queued for the disk.
   for (const _ of replica.changesIn(partition)) return undefined;
-  const hash = trees.treesOf(partition)?.[trees.replications.indexOf(ownerClass)]?.hash;
+  const hash = trees.treesOf(partition)?.[trees.ownerClasses.indexOf(ownerClass)]?.hash;
   return hash && `${hash.high}.${hash.low}`;
 }
 
 interface PartitionTrees {
-  readonly replications: readonly number[];
+  readonly ownerClasses: readonly number[];
   treesOf(partition: PartitionId): readonly { readonly hash: ReturnType<Hash64> }[] | undefined;
 }
 

@@ -2,7 +2,7 @@
 
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';
-import { type RecordRange, rangeBehind } from '../core/scan/key-range.ts';
+import { type RecordRange, rangeAfter } from '../core/scan/key-range.ts';
 import type { ScanPosition } from '../core/scan/resume-token.ts';
 import { pageRecordsMax } from './partition-pages.ts';
 import {
@@ -121,7 +121,7 @@ export async function* scanRange<Read>(
     const partition = partitionId(following++);
     const scan = new PartitionScan(dependencies, content, partition);
     const isFirst = partition === from.partition && from.after !== undefined;
-    const rest = isFirst ? rangeBehind(range, from.after as Uint8Array) : range;
+    const rest = isFirst ? rangeAfter(range, from.after as Uint8Array) : range;
     ahead.push(new Reading(scan, partition, rest, held));
   };
   for (;;) {
@@ -138,7 +138,7 @@ export async function* scanRange<Read>(
     while (part.through !== undefined) {
       keys += part.found.length;
       yield { partition, found: part.found, next: { partition, after: part.through } };
-      part = await scan.next(rangeBehind(range, part.through));
+      part = await scan.next(rangeAfter(range, part.through));
     }
     keys += part.found.length;
     // Partitions are similar in size, so aiming for half of the buffer leaves room for nearly every read.

@@ -103,8 +103,8 @@ async function openStores(
   const shared = { engine, crc32, env, commit };
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);
   const identity = await openIdentityStore(shared, { ...options, hasForgotten });
-  const largeBytes = engine.keepLargeValuesApart?.();
-  if (largeBytes !== undefined) commit.beforeValueOf(largeBytes, () => identity.takeValueFiles());
+  const largeBytes = engine.enableValueFiles?.();
+  if (largeBytes !== undefined) commit.beforeValueOf(largeBytes, () => identity.adoptValueFiles());
   const promises = await openPromiseStore(shared, identity.format);
   const records = new RecordStore(shared);
   const hints = await openHintStore(shared, { bytesMax: options.hintBytesMax });

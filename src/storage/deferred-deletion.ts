@@ -12,9 +12,9 @@ import { join } from 'node:path';
 import type { Timer, Timers } from '../env/env.ts';
 
 /** A log file lives for seconds, unless the write rate reaches hundreds of MiB per second. */
-const lookEveryMs = 250;
+const pollIntervalMs = 250;
 /** Directories with more files than this are polled less often, because listing them blocks the main thread. */
-const filesPerLook = 1_000;
+const filesPerPoll = 1_000;
 /** The share of the open file limit that this class may use. The rest is for connections and LevelDB itself. */
 const openShareMax = 1 / 4;
 /** Used if the limit of the process is unknown or not set. */
@@ -33,7 +33,7 @@ export class DeferredDeletion {
   constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
     this.#folder = folder;
     this.#openMax = openMax;
-    this.#timer = timers.every(lookEveryMs, () => {
+    this.#timer = timers.every(pollIntervalMs, () => {
       if (this.#passes-- <= 0) void this.look();
     });
   }
@@ -50,7 +50,7 @@ export class DeferredDeletion {
     // If the directory is unreadable, skip this poll.
     const names = await readdir(this.#folder).catch(() => undefined);
     if (names === undefined) return;
-    this.#passes = Math.floor(names.length / filesPerLook);
+    this.#passes = Math.floor(names.length / filesPerPoll);
     const there = new Set(names);
     for (const [name, file] of this.#open) {
       if (there.has(name)) continue;

@@ -71,7 +71,7 @@ export interface StorageEngine {
    * Starts storing large values in separate files, which earlier releases can't read, and returns the size threshold. Absent in
    * engines without value files and in directories that an earlier release created.
    */
-  keepLargeValuesApart?(): number;
+  enableValueFiles?(): number;
   /** Returns the approximate size on disk (or in memory). */
   sizeBytes(): Promise<number>;
   /** Makes all previous writes durable, including unsynced ones. Rejects with EngineError. */

@@ -2,7 +2,7 @@ import { mkdirSync, renameSync, symlinkSync, unlinkSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
-import { impostorProblem } from '../core/tls/node-name.ts';
+import { nodeNameProblem } from '../core/tls/node-name.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger } from '../observe/log.ts';
 import { Certificates, type CertificatesOptions } from './certificates.ts';
@@ -134,7 +134,7 @@ test('an invalid certificate never replaces a valid one', async () => {
 
 test('rejects the certificate of another node', async () => {
   const names = { template: 'kindred://{cluster}/node/{id}', cluster: 'test' };
-  const certificates = open(credentials.files, (bearer) => impostorProblem(bearer, 'n1', names));
+  const certificates = open(credentials.files, (bearer) => nodeNameProblem(bearer, 'n1', names));
   const other = await authority.issue('node', 'n2');
   credentials.write(other);
   for (let looks = 0; looks < 2; looks++) await certificates.look();
@@ -153,7 +153,7 @@ test('rejects the certificate of another node', async () => {
 test('warns at startup that peers will reject a client certificate', async () => {
   credentials.write(await authority.issue('client', 'alice'));
   const names = { template: 'kindred://{cluster}/node/{id}', cluster: 'test' };
-  open(credentials.files, (bearer) => impostorProblem(bearer, 'n1', names));
+  open(credentials.files, (bearer) => nodeNameProblem(bearer, 'n1', names));
   expect(lines.join('')).toMatch(/other nodes will reject .* belongs to the client \\"alice\\"/);
 });
 

@@ -35,7 +35,7 @@ export interface GateOptions {
    * True if the port serves some unauthenticated requests, and therefore reports rejections itself. By default, the gate reports
    * them.
    */
-  readonly servesStrangers?: boolean;
+  readonly servesUnauthenticated?: boolean;
   /**
    * The limit on pending handshakes plus rejected connections. At the limit, the gate closes the oldest rejected connection, or
    * else the oldest handshake, so idle connections can't lock out clients.
@@ -67,8 +67,8 @@ interface Arrival {
 
 const handshakeByte = 22;
 /** Warn after this many consecutive aborted handshakes. Fewer may just mean that a client exited. */
-const leavesMin = 3;
-const leaversMax = 1000;
+const abortedHandshakesMin = 3;
+const abortingAddressesMax = 1000;
 const warningEveryMs = 60_000;
 
 export class Gate {
@@ -189,9 +189,9 @@ export class Gate {
   #left(socket: Socket): void {
     const from = String(socket.remoteAddress);
     const leaves = (this.#leaves.get(from) ?? 0) + 1;
-    if (this.#leaves.size >= leaversMax) this.#leaves.clear();
+    if (this.#leaves.size >= abortingAddressesMax) this.#leaves.clear();
     this.#leaves.set(from, leaves);
-    if (leaves < leavesMin) return;
+    if (leaves < abortedHandshakesMin) return;
     const reason = 'the client probably does not trust the certificate of this node';
     this.#warn(
       'left',
@@ -220,7 +220,7 @@ export class Gate {
       this.#deps.refused(reason);
       this.#warn(reason, socket, `a connection was rejected: ${problem}`);
     };
-    if (this.#options.servesStrangers !== true) report();
+    if (this.#options.servesUnauthenticated !== true) report();
     this.#strangers.add(socket);
     const timer = this.#deps.env.timers.after(this.#options.handshakeMsMax, () => socket.destroy());
     socket.once('close', () => {

@@ -347,7 +347,7 @@ function findChanges(
 ): ChangesFound {
   const places = new Map<string, ChangedPlace & { readonly position: number }>();
   let through: number | undefined;
-  const end = log.readBehind(after, changesPerTick, (partition, recordKey, position) => {
+  const end = log.readAfter(after, changesPerTick, (partition, recordKey, position) => {
     if (through !== undefined || !share.has(partition) || !isWatched(keys, recordKey)) return;
     const name = nameOf(recordKey);
     if (places.has(name)) return;

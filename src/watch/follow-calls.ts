@@ -2,7 +2,7 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import { type RecordRange, rangeBehind } from '../core/scan/key-range.ts';
+import { type RecordRange, rangeAfter } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {
@@ -160,7 +160,7 @@ async function listRecords(
     if (partition < from) continue;
     if (left-- === 0) return { entries, done: false, partition, after: nothing };
     const isBegun = partition === from && after.length > 0;
-    const range = isBegun ? rangeBehind(keys.range, after) : keys.range;
+    const range = isBegun ? rangeAfter(keys.range, after) : keys.range;
     for await (const recordKey of records.keysIn(partition, range)) {
       // Read the record again, because it may have changed since the iteration started.
       const record = shown(recordKey);

@@ -78,13 +78,13 @@ export class FollowedPlans {
   }
 
   /** Resumes from a point, replacing replicas that can no longer be followed. Returns `undefined` if a gap is unavoidable. */
-  goOn(point: ResumePoint, canGoOn: (place: LogPlace) => boolean): MovedPlan | undefined {
+  goOn(point: ResumePoint, canResume: (place: LogPlace) => boolean): MovedPlan | undefined {
     if (point.places.length === 0 || this.#wasDeletedAfter(point.map)) return undefined;
     // Under a different map, the point's positions may refer to different partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
     const watched = { partitions: this.#partitions, replicasOf: this.#replicasOf, self: this.#deps.self };
-    const moved = moveWatch(known, watched, canGoOn);
+    const moved = moveWatch(known, watched, canResume);
     const plan = moved && this.withList(moved.places.map(({ node }) => node));
     return plan && { plan, point: { ...known, ...moved, plan: plan.sum, map: plan.version } };
   }

@@ -4,7 +4,7 @@ import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { isOfGroup } from '../core/scan/key-range.ts';
+import { isWithinKeyGroup } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
@@ -39,7 +39,7 @@ export function watchedLayout(layout: ClusterLayout): WatchedLayout {
 /** Returns the partition of a single key or key group, or `undefined` if the range spans all partitions. */
 export function onlyPartitionOf(keys: WatchedKeys, layout: WatchedLayout): PartitionId | undefined {
   if (keys.kind === 'key') return layout.partitionOf(keys.recordKey);
-  return isOfGroup(keys.range) ? layout.partitionOf(keys.range.from) : undefined;
+  return isWithinKeyGroup(keys.range) ? layout.partitionOf(keys.range.from) : undefined;
 }
 
 export interface FollowedShare {

@@ -50,7 +50,7 @@ const retryMs = 250;
 const repairMs = 10_000;
 
 /** The result of an incomplete exchange. Watches can neither fail over to the peer nor claim to have seen all of its data. */
-const nothingTold = { begunAtMicros: undefined, place: undefined };
+const incompleteExchange = { begunAtMicros: undefined, place: undefined };
 
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
@@ -147,7 +147,7 @@ export class SettledChanges {
       // A new map may assign different partitions, and a new log has different positions.
       if (layout.version !== version || feed.begin() !== log) return;
       if (equal === undefined || !this.#isEnough(ownerClass, node, equal)) continue;
-      const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : nothingTold;
+      const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;
       feed.compared(ownerClass).add({ node, heldTo, endedAt: log.end, ...told });
     }
     if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);

@@ -27,7 +27,7 @@ export async function runWatch(
   /** For each node, the position up to which its log is known to be lost. */
   const lost = new Map<NodeId, LogPlace>();
   const canFollow = (node: NodeId): boolean => dependencies.isUp(node) && !unable.has(node);
-  const canGoOn = (place: LogPlace): boolean => {
+  const canResume = (place: LogPlace): boolean => {
     const known = lost.get(place.node);
     return canFollow(place.node) && (known === undefined || isLater(place, known));
   };
@@ -37,7 +37,7 @@ export async function runWatch(
     if (!plans.hasBucket) throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket });
     // A client that requested the existing keys must start over if it has not received all of them.
     const isWhole = point?.isSynced === true || !request.isCurrentWanted;
-    const moved = point && isWhole ? plans.goOn(point, canGoOn) : undefined;
+    const moved = point && isWhole ? plans.goOn(point, canResume) : undefined;
     if (point !== undefined && moved === undefined) {
       isGap = true;
       onGap();

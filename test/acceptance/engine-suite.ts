@@ -292,7 +292,7 @@ export function engineSuite(
         fc.asyncProperty(fc.array(step, { maxLength: 25 }), async (steps) => {
           const folder = await mkdtemp(join(tmpdir(), 'kindred-engine-'));
           let subject = await openEngine({ kind, path: folder });
-          const duplicate = new SortedDuplicate();
+          const duplicate = new SortedListModel();
           try {
             for (const one of steps) {
               if (one.kind === 'write') {
@@ -366,7 +366,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /** The reference model: a list that is sorted on every read. */
-class SortedDuplicate {
+class SortedListModel {
   #entries: [Uint8Array, Uint8Array][] = [];
 
   apply(operations: readonly EngineOperation[]): void {

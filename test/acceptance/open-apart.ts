@@ -6,6 +6,6 @@ import { openEngine } from '../../src/storage/engines/open-engine.ts';
 export const openApart: OpenEngine = async (options) => {
   if (options.kind !== 'lsm') return openEngine(options);
   const engine = await openLsmEngine(options, { valueBytesMin: 0, fileBytesMax: 1_000 });
-  engine.keepLargeValuesApart?.();
+  engine.enableValueFiles?.();
   return engine;
 };

@@ -249,7 +249,7 @@ export class ChaosLoad {
     return await Promise.all(
       this.#nodes.map(async ({ id, diagnostics }) => {
         const { gauges } = await diagnostics.getNodeStatus({}, { signal: AbortSignal.timeout(2_000) });
-        return { node: id, gauges: withoutTheQuery(gauges) };
+        return { node: id, gauges: withoutOwnRequest(gauges) };
       }),
     );
   }
@@ -310,7 +310,7 @@ export class ChaosLoad {
 }
 
 /** Subtracts the request that reads the gauges, which is itself in flight. */
-function withoutTheQuery(gauges: Readonly<Record<string, number>>): Readonly<Record<string, number>> {
+function withoutOwnRequest(gauges: Readonly<Record<string, number>>): Readonly<Record<string, number>> {
   return gauges['requests_in_flight'] === 1
     ? { ...gauges, requests_in_flight: 0, request_bytes_in_flight: 0 }
     : gauges;

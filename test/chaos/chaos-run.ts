@@ -81,7 +81,7 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1).padStart(6);
     onLine(`${kind.name} ${engine} ${seconds} s  ${line}`);
   };
-  const stopProgress = tellProgress(load, say);
+  const stopProgress = reportProgress(load, say);
   let round = 0;
   try {
     while (round < rounds) {
@@ -181,7 +181,7 @@ function worldOf(
 }
 
 /** Prints the throughput periodically until the returned function is called. */
-function tellProgress(load: ChaosLoad, say: (line: string) => void): () => void {
+function reportProgress(load: ChaosLoad, say: (line: string) => void): () => void {
   let before = load.counts;
   let beforeMs = performance.now();
   const timer = setInterval(() => {

@@ -5,10 +5,10 @@
 
 import type { ClientTransport } from '../workload/client-transport.ts';
 
-/** Passes every error that a stream listener throws to `onSenseless`, and treats the item as never received. */
+/** Passes every error that a stream listener throws to `onInvalidResponse`, and treats the item as never received. */
 export function guardedTransport(
   transport: ClientTransport,
-  onSenseless: (error: unknown) => void,
+  onInvalidResponse: (error: unknown) => void,
 ): ClientTransport {
   const guarded =
     <Item>(listener: (item: Item) => void) =>
@@ -16,7 +16,7 @@ export function guardedTransport(
       try {
         listener(item);
       } catch (error) {
-        onSenseless(error);
+        onInvalidResponse(error);
       }
     };
   return {

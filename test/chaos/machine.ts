@@ -13,7 +13,7 @@ export type Ability = 'linux' | 'namespaces' | 'mount' | 'loop' | 'strace';
 export type Missing = ReadonlyMap<Ability, string>;
 
 /** Probes each capability with a small trial. */
-export async function lookAtMachine(): Promise<Missing> {
+export async function inspectMachine(): Promise<Missing> {
   const missing = new Map<Ability, string>();
   const attempts: readonly (readonly [Ability, () => Promise<void>])[] = [
     ['linux', tryLinux],

@@ -5,7 +5,7 @@ import { placeOf, runCampaign } from './campaign.ts';
 import type { ChaosRunResult } from './chaos-run.ts';
 import { isSound } from './chaos-run.ts';
 import { FAULT_KINDS } from './fault-kinds.ts';
-import { lookAtMachine } from './machine.ts';
+import { inspectMachine } from './machine.ts';
 import { CHAOS_HELP, type ChaosOptions, parseChaosOptions } from './options.ts';
 import { resultTable } from './result-table.ts';
 import { type RunDirectory, removeDeadRuns } from './run-directory.ts';
@@ -40,7 +40,7 @@ async function main(): Promise<number> {
 }
 
 async function list(json: boolean): Promise<number> {
-  const missing = await lookAtMachine();
+  const missing = await inspectMachine();
   const kinds = FAULT_KINDS.map((kind) => {
     const place = placeOf(kind, missing, undefined);
     const here = place.kind === 'on' ? place.network : `unavailable: ${place.reason}`;
@@ -72,7 +72,7 @@ async function run(options: ChaosOptions): Promise<number> {
     });
   };
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, stop);
-  const { results, skipped } = await runCampaign(options, await lookAtMachine(), {
+  const { results, skipped } = await runCampaign(options, await inspectMachine(), {
     onLine: print,
     onDirectory(next) {
       directory = next;

@@ -83,7 +83,9 @@ export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
 function kindNamed(name: string): FaultKind {
   const kind = FAULT_KINDS.find((known) => known.name === name);
   if (kind === undefined) {
-    throw new Error(`--kind ${name}: there is ${FAULT_KINDS.map((known) => known.name).join(', ')}`);
+    throw new Error(
+      `unknown --kind ${name}; choose from ${FAULT_KINDS.map((known) => known.name).join(', ')}`,
+    );
   }
   return kind;
 }

@@ -9,12 +9,12 @@ import { expect, test } from 'vitest';
 import { placeOf } from '../chaos/campaign.ts';
 import { runChaos } from '../chaos/chaos-run.ts';
 import { FAULT_KINDS, type FaultKind } from '../chaos/fault-kinds.ts';
-import { lookAtMachine } from '../chaos/machine.ts';
+import { inspectMachine } from '../chaos/machine.ts';
 import { parseChaosOptions } from '../chaos/options.ts';
 import { mountsBelow, RunDirectory, removeDeadRuns } from '../chaos/run-directory.ts';
 
 const main = fileURLToPath(new URL('../chaos/main.ts', import.meta.url));
-const missing = await lookAtMachine();
+const missing = await inspectMachine();
 
 for (const name of ['partition-one-way', 'link-mixed', 'power-loss-all']) {
   test(`one round of ${name} loses no acknowledged write, and the cluster recovers fully`, {
@@ -72,7 +72,7 @@ test('rejects invalid options and lists the valid values', () => {
     const parsed = parseChaosOptions(args);
     return parsed.kind === 'wrong' ? parsed.problem : parsed.kind;
   };
-  expect(problemOf('--kind', 'flood')).toMatch(/--kind flood: there is kill-one, .*power-loss-all/);
+  expect(problemOf('--kind', 'flood')).toMatch(/--kind flood; choose from kill-one, .*power-loss-all/);
   expect(problemOf('--rounds', '0')).toBe('--rounds 0: must be a whole number from 1 to 1000');
   expect(problemOf('--seconds', 'long')).toMatch(/--seconds long/);
   expect(problemOf('--nodes', '2')).toMatch(/from 3 to 9/);

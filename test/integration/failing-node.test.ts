@@ -198,7 +198,7 @@ async function expectFailStop(
   await needsAll.stop();
   expect(writers.acknowledgedThrough(victim)).toBe(0);
   expect(needsAll.counts.acknowledged).toBe(0);
-  expect(needsAll.untruths).toEqual([]);
+  expect(needsAll.contractViolations).toEqual([]);
   expect(victim.log).toMatch(reason);
   expect(victim.log).toContain(advice);
   expect(victim.log).toContain('the node failed and is stopping');

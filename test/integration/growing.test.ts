@@ -15,7 +15,7 @@ const quorum = {
   strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
 } as const;
 
-/** The key range of the tombstone index. See storage/tombstone-store.ts. */
+/** The key range of the tombstone index. See storage/stores/tombstone-store.ts. */
 const [tombstonePrefix, behindTombstones] = [Uint8Array.of(5), Uint8Array.of(6)];
 
 const keyOf = (number: number) => ({ bucket: '', key: Buffer.from(`k${number}`) });

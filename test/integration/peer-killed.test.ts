@@ -7,8 +7,8 @@ import { systemEnv } from '../../src/env/system-env.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
 import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
 import { AccrualLiveness } from '../../src/membership/liveness/liveness.ts';
+import type { CallOutcome } from '../../src/peer-link/call-outcome.ts';
 import { GrpcNetwork } from '../../src/peer-link/grpc-network.ts';
-import type { CallOutcome } from '../../src/peer-link/peer-calls.ts';
 import { PeerLink } from '../../src/peer-link/peer-link.ts';
 
 const closers: (() => void | Promise<void>)[] = [];

@@ -91,7 +91,7 @@ async function put(
     durability: 'sync-quorum',
     handoff: 'strict',
     encodeForwarded: () => new Uint8Array(0),
-    passedOnUnder: 1,
+    forwardedUnder: 1,
   });
   if (result.kind !== 'written') throw new Error('unexpected forward: every node is a replica');
   return result;

@@ -54,7 +54,10 @@ test('the command lists the campaigns and rejects invalid arguments', () => {
     return { status, said: stdout + stderr };
   };
   expect(run('--help')).toMatchObject({ status: 0, said: expect.stringContaining('one-key') });
-  expect(run('flood')).toMatchObject({ status: 2, said: expect.stringMatching(/flood: there is crash, /) });
+  expect(run('flood')).toMatchObject({
+    status: 2,
+    said: expect.stringMatching(/flood; choose from crash, /),
+  });
   expect(run('crash', '--rounds', 'many')).toMatchObject({ status: 2 });
   expect(run('crash', '--engine', 'paper')).toMatchObject({ status: 2 });
   expect(run('crash', '--resize')).toMatchObject({

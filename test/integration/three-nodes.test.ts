@@ -113,7 +113,7 @@ log: { level: silent }\nnode: ${name}\n`;
       durability: 'sync-quorum',
       handoff: 'strict',
       encodeForwarded: () => new Uint8Array(0),
-      passedOnUnder: 1,
+      forwardedUnder: 1,
     };
     const result = await this.node(at).coordinator.write(operation);
     if (result.kind !== 'written') throw new Error('unexpected forward: every node is a replica');

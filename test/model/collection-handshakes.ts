@@ -111,7 +111,7 @@ export class StoreHandshakes {
         node.unproven = false;
       }
     }
-    if (!this.#deps.rules.waitsForJudges) return true;
+    if (!this.#deps.rules.waitsForValidation) return true;
     return one.disk.former === undefined && other.disk.former === undefined;
   }
 

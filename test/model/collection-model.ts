@@ -228,7 +228,7 @@ class Model {
   #write(node: Node, isDeletion: boolean): void {
     if (
       !this.#handshakes.runs(node) ||
-      (this.#rules.waitsForJudges && node.disk.former !== undefined) ||
+      (this.#rules.waitsForValidation && node.disk.former !== undefined) ||
       node.unproven
     )
       return;
@@ -286,7 +286,7 @@ class Model {
       return;
     if (message.heldBy !== undefined && !this.#handshakes.talk(message.heldBy, node)) return;
     this.#messages.splice(index, 1);
-    if (this.#rules.waitsForJudges && node.disk.former !== undefined) return;
+    if (this.#rules.waitsForValidation && node.disk.former !== undefined) return;
     this.#receive(node, message.record);
   }
 

@@ -38,7 +38,7 @@ export interface CollectionRules {
   /** Whether an exchange ends with a new, higher watermark that is stored after the exchanged data. */
   readonly marksExchanges: boolean;
   /** Whether a store with another store's data waits for all peers to validate it before it serves. */
-  readonly waitsForJudges: boolean;
+  readonly waitsForValidation: boolean;
   readonly dropsLateRepairs: boolean;
   readonly runningTime: boolean;
 }
@@ -55,7 +55,7 @@ export const realRules: CollectionRules = {
   hintAgePart: 1 / 4,
   entryCounts: (entryDigest, recordDigest) => entryDigest === recordDigest,
   marksExchanges: true,
-  waitsForJudges: true,
+  waitsForValidation: true,
   dropsLateRepairs: true,
   runningTime: true,
 };

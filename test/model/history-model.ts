@@ -86,7 +86,7 @@ class HistoryModel {
   #only: 'message' | 'hint' | undefined;
   /** Crashes per 100 steps. A low rate lets processes live long enough to compact epochs. */
   readonly #faults: number;
-  readonly #handsOver: number;
+  readonly #isTransfer: number;
   readonly #syncs: number;
   /** The percentage of steps that follow a large time jump. */
   readonly #jumps: number;
@@ -98,7 +98,7 @@ class HistoryModel {
     const policy = this.#random.percent(10) ? 'last-write-wins' : 'siblings';
     this.#replicas = new HistoryReplicas(policy, rules, trace);
     this.#faults = this.#random.pick([2, 4, 8]);
-    this.#handsOver = this.#random.pick([2, 30, 60]);
+    this.#isTransfer = this.#random.pick([2, 30, 60]);
     this.#jumps = this.#random.pick([3, 15]);
     this.#syncs = this.#random.pick([10, 80]);
     this.#loses = this.#random.pick([0, 0, 25]);
@@ -128,7 +128,7 @@ class HistoryModel {
     else if (dice < 66) this.#readAndRepair();
     else if (dice < 68) this.#level();
     else if (dice > 95) this.#forgetOwnWrite(this.#replica());
-    else if (dice < 68 + this.#faults) this.#replicas.endUncleanly(this.#replica());
+    else if (dice < 68 + this.#faults) this.#replicas.crashNode(this.#replica());
     else if (dice < 68 + this.#faults * 1.5) this.#loseDisk(this.#replica());
   }
 
@@ -139,7 +139,7 @@ class HistoryModel {
     for (const each of [...this.#exchanges]) if (this.#random.percent(this.#compares)) this.#goOn(each);
     for (const node of replicas.nodes) {
       if (this.#random.percent(this.#syncs / 2)) replicas.sync(node);
-      if (this.#random.percent(this.#handsOver)) this.#handOver(node);
+      if (this.#random.percent(this.#isTransfer)) this.#handOver(node);
       if (this.#random.percent(70)) this.#compare(node, this.#random.pick(replicas.nodes));
       replicas.advance(node);
       if (node.index !== fallbackNode && this.#random.percent(10)) replicas.close(node);
@@ -314,7 +314,7 @@ class HistoryModel {
     this.#only = survives;
     this.#write(node);
     this.#only = undefined;
-    this.#replicas.endUncleanly(node);
+    this.#replicas.crashNode(node);
     this.#write(node);
   }
 

@@ -8,7 +8,7 @@ import { decodeRecord, encodeRecord } from '../../src/core/causality/record-code
 import { receiveRecord } from '../../src/core/causality/request-memory.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
-import { CompleteHistory, type ToldStore } from '../../src/core/repair/complete-history.ts';
+import { CompleteHistory, type ReportedStore } from '../../src/core/repair/complete-history.ts';
 import type { HistoryRules } from './history-rules.ts';
 import { nothing, RecordSpecification, type SetState, setText } from './record-specification.ts';
 
@@ -43,7 +43,7 @@ export interface Node {
   hints: Hint[];
   history: CompleteHistory;
   /** The last exchange with each peer, for the planted bugs that reuse it. */
-  told: Map<string, ToldStore>;
+  told: Map<string, ReportedStore>;
   /** Identifies the current process. Exchanges don't survive a restart. */
   process: object;
 }
@@ -175,12 +175,12 @@ export class HistoryReplicas {
   }
 
   #advanceOnce(node: Node): void {
-    const { waitsForOwnHints, comparesWithAll, losesTheLiving } = this.#rules;
+    const { waitsForOwnHints, comparesWithAll, treatsLiveStoresAsLost } = this.#rules;
     const peers = this.nodes.filter((peer) => peer !== node).map(({ index }) => String(index));
     node.history.isStoreOf(String(node.index), node.replica, node.epoch);
     node.history.advance(this.nowMs, comparesWithAll ? peers : peers.slice(0, 1), {
       keepsHints: waitsForOwnHints && node.hints.length > 0,
-      lost: losesTheLiving ? this.nodes.map(({ replica }) => replica) : this.#lost,
+      lost: treatsLiveStoresAsLost ? this.nodes.map(({ replica }) => replica) : this.#lost,
     });
   }
 
@@ -222,7 +222,7 @@ export class HistoryReplicas {
 
   // ---- Faults ----
 
-  endUncleanly(node: Node): void {
+  crashNode(node: Node): void {
     this.tell(`n${node.index} crashes and holds ${setText(node.stored.held)}`);
     node.state = node.stored;
     node.epochFloor = node.epoch + 1;

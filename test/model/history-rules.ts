@@ -16,7 +16,7 @@ export interface HistoryRules {
   /** Whether epochs are recorded before the wait instead of after it. */
   readonly notesBefore: boolean;
   /** Whether a store counts as lost while it can still write. */
-  readonly losesTheLiving: boolean;
+  readonly treatsLiveStoresAsLost: boolean;
   readonly close: (record: VersionedRecord, completeTo: CompleteTo) => VersionedRecord;
 }
 
@@ -28,7 +28,7 @@ export const realRules: HistoryRules = {
   comparesOnce: false,
   comparesWithAll: true,
   notesBefore: true,
-  losesTheLiving: false,
+  treatsLiveStoresAsLost: false,
   close: closeEpochs,
 };
 
@@ -42,7 +42,7 @@ export const plantedBugs: Readonly<Record<string, HistoryRules>> = {
   'compared-once': { ...realRules, comparesOnce: true },
   'compared-with-one': { ...realRules, comparesWithAll: false },
   'epochs-noted-after-the-wait': { ...realRules, notesBefore: false },
-  'living-store-lost': { ...realRules, losesTheLiving: true },
+  'living-store-lost': { ...realRules, treatsLiveStoresAsLost: true },
   /** Also compacts a store's latest epoch, which the store may still be using. */
   'newest-epoch-closed': {
     ...realRules,

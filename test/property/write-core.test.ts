@@ -107,7 +107,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
         core.fallbackFailed(fallback, 'overloaded');
         if (!copies.acked.has(target)) hintable.add(target);
       } else {
-        core.stoodIn(fallback);
+        core.fallbackStored(fallback);
         if (!copies.acked.has(target)) copies.hinted.add(target);
       }
     }
@@ -153,6 +153,6 @@ test('a replica in both groups counts for both, so its hint is requested first',
   });
   core.acknowledged(A, true);
   expect(core.fallbackNodes()).toEqual([{ fallback: E, target: C }]);
-  core.stoodIn(E);
+  core.fallbackStored(E);
   expect([core.step().kind, core.hinted]).toEqual(['done', 1]);
 });

@@ -21,7 +21,7 @@ export const upAgainWithinMs = 30_000;
 const separatedMs = 5_500;
 
 /** The trial's interface to the cluster. */
-export interface TrialGround {
+export interface TrialCluster {
   readonly nodes: readonly string[];
   readonly nowMs: () => number;
   readonly assessments: () => readonly Assessment[];
@@ -37,7 +37,7 @@ export interface TrialGround {
 export async function runTrial(
   trial: DetectionTrial,
   victims: readonly string[],
-  ground: TrialGround,
+  ground: TrialCluster,
 ): Promise<void> {
   const [first = '', second = ''] = victims;
   if (trial === 'link') await separation(first, second, ground);
@@ -47,14 +47,14 @@ export async function runTrial(
 
 /** Waits until every node considers all its peers up. */
 export async function allUp(
-  ground: Pick<TrialGround, 'nowMs' | 'assessments' | 'unready' | 'until'>,
+  ground: Pick<TrialCluster, 'nowMs' | 'assessments' | 'unready' | 'until'>,
 ): Promise<void> {
   const boundMs = ground.nowMs() + upAgainWithinMs;
   const isWell = (): boolean => ground.unready() === undefined && ground.assessments().length === 0;
   await ground.until(isWell, boundMs, 'every node sees all its peers as up');
 }
 
-async function death(victim: string, how: 'process' | 'power', ground: TrialGround): Promise<void> {
+async function death(victim: string, how: 'process' | 'power', ground: TrialCluster): Promise<void> {
   const sinceMs = ground.nowMs();
   const others = ground.nodes.filter((node) => node !== victim);
   ground.kill(victim, how);
@@ -86,7 +86,7 @@ async function death(victim: string, how: 'process' | 'power', ground: TrialGrou
   ground.start(victim);
 }
 
-async function separation(a: string, b: string, ground: TrialGround): Promise<void> {
+async function separation(a: string, b: string, ground: TrialCluster): Promise<void> {
   const untilMs = ground.nowMs() + separatedMs;
   ground.separate(a, b, true);
   const look = (): boolean => {
@@ -101,7 +101,7 @@ async function separation(a: string, b: string, ground: TrialGround): Promise<vo
 }
 
 /** Reports running, reachable nodes that are marked FAILED. */
-export function accuse(failed: readonly Assessment[], { violate }: Pick<TrialGround, 'violate'>): void {
+export function accuse(failed: readonly Assessment[], { violate }: Pick<TrialCluster, 'violate'>): void {
   for (const { by, node, reason } of failed)
     violate('no-false-failure', `${node} is running, but is marked FAILED by ${by}: ${reason}`);
 }

@@ -12,11 +12,11 @@ import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient } from '../workload/client.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';
-import { fleetingKey } from '../workload/profiles/updater-profile.ts';
+import { expiringKey } from '../workload/profiles/updater-profile.ts';
 import { checkAddresses } from './check-addresses.ts';
 import { checkValues } from './check-values.ts';
 import { Convergence } from './convergence.ts';
-import { accuse, allUp, runTrial, type TrialGround } from './detection-trial.ts';
+import { accuse, allUp, runTrial, type TrialCluster } from './detection-trial.ts';
 import { guarded, realWork } from './kernel/ambient-guard.ts';
 import { EventOwner, Scheduler } from './kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from './kernel/simulated-clock.ts';
@@ -319,7 +319,7 @@ class Simulation {
     });
   }
 
-  #trialGround(): TrialGround {
+  #trialGround(): TrialCluster {
     const cluster = this.#cluster;
     const accused = new Set<string>();
     return {
@@ -369,7 +369,7 @@ class Simulation {
     };
   }
 
-  async #try(ground: TrialGround): Promise<void> {
+  async #try(ground: TrialCluster): Promise<void> {
     const { trial, nodes } = this.#plan;
     if (trial === undefined) return;
     const random = this.#world.randomFor('trial');
@@ -407,7 +407,7 @@ class Simulation {
         ...observed,
         mayBeCounter,
         // This key's writes aren't in the history, so only its convergence is checked.
-        ...(key === fleetingKey && { witnessed: [] }),
+        ...(key === expiringKey && { witnessed: [] }),
         attempts: isAnyNumber ? all.map((one) => ({ ...one, level: levelOfAnyNumber(one.level) })) : all,
       });
     }

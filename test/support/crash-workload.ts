@@ -50,7 +50,7 @@ const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 export class CrashWorkload {
   readonly counts: WorkloadCounts = { acknowledged: 0, notApplied: 0, unknown: 0 };
   /** Errors that violate the API contract, such as UNAVAILABLE for a write that may have been applied. */
-  readonly untruths: string[] = [];
+  readonly contractViolations: string[] = [];
   readonly #nodes: readonly RealNode[];
   readonly #options: WorkloadOptions;
   readonly #histories: KeyHistory[] = [];
@@ -108,7 +108,7 @@ export class CrashWorkload {
 
   /** Reads every key through `node` at the given level. Returns a description of each violation. */
   async check(node: RealNode, level: ConsistencyLevel): Promise<readonly string[]> {
-    const wrong: string[] = [...this.untruths];
+    const wrong: string[] = [...this.contractViolations];
     for (let from = 0; from < this.#histories.length; from += readsAtOnce) {
       const some = this.#histories.slice(from, from + readsAtOnce);
       wrong.push(...(await Promise.all(some.map((history) => wrongWith(history, node, level)))).flat());
@@ -161,10 +161,10 @@ export class CrashWorkload {
     }
     this.counts.unknown++;
     if (error.code === GrpcStatus.UNAVAILABLE) {
-      this.untruths.push(`UNAVAILABLE for a write that may have been applied: ${error.message}`);
+      this.contractViolations.push(`UNAVAILABLE for a write that may have been applied: ${error.message}`);
     }
     if (detail.safeToRetry)
-      this.untruths.push(`reported as safe to retry without a request ID: ${error.message}`);
+      this.contractViolations.push(`reported as safe to retry without a request ID: ${error.message}`);
   }
 }
 

@@ -4,7 +4,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { RepairClock } from './repair-clock.ts';
-import { untilLevel } from './replica-comparison.ts';
+import { untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const levelWithinMs = 60_000;
@@ -66,7 +66,7 @@ async function absence(
     );
     say('no hints are left; checking every key');
   }
-  await untilLevel(cluster.nodes, keys, awaitedMs);
+  await untilInSync(cluster.nodes, keys, awaitedMs);
   const levelMs = await clock.stop();
   const replayed = await cluster.sum('kindred_hints_replayed_total');
   const repaired = await cluster.sum('kindred_comparison_repaired_keys_total');

@@ -9,7 +9,7 @@ import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { type StateSeen, StateWatch } from './state-watch.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
-const standstillMs = 1_000;
+const stallMs = 1_000;
 const everyMs = 10_000;
 const readersMax = 48;
 const batchKeys = 100;
@@ -50,9 +50,9 @@ export const busy: Campaign = {
     let pauses = 0;
     try {
       while (performance.now() - startedMs < seconds * 1000) {
-        await pause(everyMs - standstillMs);
+        await pause(everyMs - stallMs);
         victim.signal('SIGSTOP');
-        await pause(standstillMs);
+        await pause(stallMs);
         victim.signal('SIGCONT');
         pauses++;
         if (pauses % 12 === 0)
@@ -64,7 +64,7 @@ export const busy: Campaign = {
       await watch.stop();
     }
     const tookSeconds = (performance.now() - startedMs) / 1000;
-    const awakeSeconds = tookSeconds - (pauses * standstillMs) / 1000;
+    const awakeSeconds = tookSeconds - (pauses * stallMs) / 1000;
     const after = scheduledSecondsOf(victim);
     const ran = (100 * (after.ran - before.ran)) / awakeSeconds;
     const wanted = ran + (100 * (after.waited - before.waited)) / awakeSeconds;

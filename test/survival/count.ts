@@ -13,7 +13,7 @@ import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { CountingBoard } from './counting-board.ts';
 import { CountingClient } from './counting-client.ts';
-import { untilLevel } from './replica-comparison.ts';
+import { untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 /** Most increments happen between faults, because calls pile up on a paused node. */
@@ -50,7 +50,7 @@ export const count: Campaign = {
     const counted = [...board.slices.values()].filter(({ acknowledged }) => acknowledged > 0);
     say(`comparing ${counted.length} counters on all replicas`);
     const counters = counted.map(({ key }) => Buffer.from(key));
-    const levelMs = await untilLevel(cluster.nodes, counters, levelWithinMs);
+    const levelMs = await untilInSync(cluster.nodes, counters, levelWithinMs);
     const found = await readAll(cluster.nodes, [...board.slices.keys()]);
     return figuresOf(board, found, {
       tookSeconds,

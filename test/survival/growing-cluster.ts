@@ -130,7 +130,7 @@ export class GrowingCluster {
     const staying = this.members.filter((member) => member !== goes);
     const [{ bothMs, records, endedMs }] = await Promise.race([
       Promise.all([watched(through, mapNumber, this.#say), serving]),
-      endedUnasked(staying),
+      unexpectedExit(staying),
     ]);
     if (goes !== undefined) this.#leave(goes);
     const planned = plan.members.find(({ id }) => id === node.id);
@@ -172,7 +172,7 @@ export class GrowingCluster {
 }
 
 /** Rejects with a node's log if that node exits. */
-async function endedUnasked(nodes: readonly RealNode[]): Promise<never> {
+async function unexpectedExit(nodes: readonly RealNode[]): Promise<never> {
   const [node, code] = await Promise.race(nodes.map(async (each) => [each, await each.exited] as const));
   throw new Error(`${node.id} exited unexpectedly with ${code}:\n${node.log}`);
 }

@@ -37,7 +37,7 @@ export const lock: Campaign = {
         await waitFor(
           'another client acquires the lock',
           ttlMs + takenWithinMs,
-          async () => resource.isStoppedOutbid,
+          async () => resource.isStoppedSuperseded,
         );
         resource.stopped?.kill('SIGCONT');
         await waitFor('the former holder writes', takenWithinMs, async () => resource.stopped === undefined);
@@ -87,7 +87,7 @@ class FencedResource {
   }
 
   /** True if another client has a greater token than the most recently paused holder. */
-  get isStoppedOutbid(): boolean {
+  get isStoppedSuperseded(): boolean {
     return this.#greatest > this.#stoppedToken;
   }
 

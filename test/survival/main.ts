@@ -146,7 +146,9 @@ function choose(args: readonly string[]) {
     const name = `${positional}${variant}`;
     const campaign = campaigns.find((known) => known.name === name);
     if (campaign === undefined)
-      throw new Error(`${name}: there is ${campaigns.map((known) => known.name).join(', ')}`);
+      throw new Error(
+        `unknown campaign ${name}; choose from ${campaigns.map((known) => known.name).join(', ')}`,
+      );
     return campaign;
   });
   const seconds =

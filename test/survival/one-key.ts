@@ -4,7 +4,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atMost, type Campaign, shown } from './campaign.ts';
-import { differingKeys, untilLevel } from './replica-comparison.ts';
+import { differingKeys, untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const exchangedBytesMax = 64 * 1024;
@@ -54,7 +54,7 @@ export const oneKey: Campaign = {
     const backMs = performance.now();
     await victim.ready();
     const differed = await differingKeys(cluster.nodes, [odd]);
-    await untilLevel(cluster.nodes, [odd], awaitedMs);
+    await untilInSync(cluster.nodes, [odd], awaitedMs);
     const levelMs = performance.now() - backMs;
     // Bytes are counted when an exchange completes.
     await waitFor(

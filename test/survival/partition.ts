@@ -9,7 +9,7 @@ import { pause } from '../chaos/program.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { RepairClock } from './repair-clock.ts';
-import { untilLevel } from './replica-comparison.ts';
+import { untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const levelWithinMs = 60_000;
@@ -42,7 +42,7 @@ export const partition: Campaign = {
     await cluster.chaos.network.cut([...linksBetween(few, many), ...linksBetween(many, few)]);
     const startedMs = performance.now();
     say(`n1 n2 | ${many.map((number) => `n${number + 1}`).join(' ')}`);
-    await sidesKnow(cluster, few, many);
+    await untilPartitionDetected(cluster, few, many);
     await Promise.all(
       [few, many].map((side) =>
         bulkWrite({
@@ -64,7 +64,7 @@ export const partition: Campaign = {
     await cluster.chaos.network.heal();
     await allCompared(cluster);
     say('the partition has healed and every pair has synced; checking every key');
-    await untilLevel(cluster.nodes, keys, awaitedMs);
+    await untilInSync(cluster.nodes, keys, awaitedMs);
     const levelMs = await clock.stop();
     const repaired = (await cluster.sum('kindred_comparison_repaired_keys_total')) - repairedBefore;
     say(
@@ -102,7 +102,7 @@ async function splitKeys(
 }
 
 /** Waits until each side has detected the partition. Until then, writes would block on unreachable nodes. */
-async function sidesKnow(
+async function untilPartitionDetected(
   cluster: SurvivalCluster,
   few: readonly number[],
   many: readonly number[],

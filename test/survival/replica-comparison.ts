@@ -20,7 +20,7 @@ export async function differingKeys(nodes: readonly RealNode[], keys: readonly B
  * Waits until every key is in sync, and returns how long that took. Keys that were in sync once are not checked again, so there
  * must be no concurrent writes. Throws after `withinMs`.
  */
-export async function untilLevel(
+export async function untilInSync(
   nodes: readonly RealNode[],
   keys: readonly Buffer[],
   withinMs: number,

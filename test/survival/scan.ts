@@ -88,7 +88,7 @@ export const scan: Campaign = {
       atLeast('scans completed during the change', scans.length, 1, ''),
       atLeast(
         'scans interrupted and resumed on another node',
-        sum(({ brokenOff }) => brokenOff),
+        sum(({ interruptedCallEnd }) => interruptedCallEnd),
         1,
         '',
       ),

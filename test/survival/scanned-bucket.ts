@@ -7,7 +7,7 @@ import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface EndedScan {
   /** The number of interruptions. */
-  readonly brokenOff: number;
+  readonly interruptedCallEnd: number;
   readonly seconds: number;
 }
 
@@ -29,8 +29,8 @@ export async function scanBucket(
   const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM } as const;
   let resumeToken: Uint8Array = new Uint8Array(0);
   let why: unknown;
-  for (let brokenOff = 0; brokenOff < attemptsMax; brokenOff++) {
-    const node = through[brokenOff % through.length] as RealNode;
+  for (let interruptedCallEnd = 0; interruptedCallEnd < attemptsMax; interruptedCallEnd++) {
+    const node = through[interruptedCallEnd % through.length] as RealNode;
     const request = { range: { bucket: '' }, content, options: { strength }, resumeToken };
     try {
       for await (const message of node.keyValue.scan(request, { signal: AbortSignal.timeout(streamMsMax) })) {
@@ -38,7 +38,7 @@ export async function scanBucket(
           onRow(Buffer.from(key?.key ?? []).toString('latin1'), result);
         ({ resumeToken } = message);
         onMessage?.();
-        if (message.done) return { brokenOff, seconds: (performance.now() - startedMs) / 1000 };
+        if (message.done) return { interruptedCallEnd, seconds: (performance.now() - startedMs) / 1000 };
       }
     } catch (error) {
       why = error;

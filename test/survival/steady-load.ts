@@ -9,7 +9,7 @@ import { keyName } from '../../bench/load/request-template.ts';
 import { epochMs } from '../../bench/measurement.ts';
 import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { untilLevel } from './replica-comparison.ts';
+import { untilInSync } from './replica-comparison.ts';
 import type { ResponseLog } from './response-log.ts';
 import type { SteadyJob, SteadyOrder } from './steady-load-process.ts';
 
@@ -50,7 +50,7 @@ export class SteadyLoad {
     const sample = Array.from({ length: Math.floor(keys / step) }, (_, index) =>
       Buffer.from(keyName(valueBytes, index * step)),
     );
-    await untilLevel(nodes, sample, levelWithinMs);
+    await untilInSync(nodes, sample, levelWithinMs);
   }
 
   /** Returns the peak operations per second, with equal numbers of reads and writes. */

@@ -3,7 +3,7 @@
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { CHAOS_PORTS, ChaosCluster } from '../chaos/chaos-cluster.ts';
 import { LinkProxyNetwork } from '../chaos/link-proxy.ts';
-import { lookAtMachine } from '../chaos/machine.ts';
+import { inspectMachine } from '../chaos/machine.ts';
 import { NamespaceNetwork } from '../chaos/namespaces.ts';
 import type { ChaosNetwork } from '../chaos/network.ts';
 import { pause } from '../chaos/program.ts';
@@ -145,7 +145,7 @@ async function cuttableNetwork(
   nodes: number,
   stack: AsyncDisposableStack,
 ): Promise<ChaosNetwork> {
-  const missing = await lookAtMachine();
+  const missing = await inspectMachine();
   if (!missing.has('namespaces')) return await NamespaceNetwork.make(directory, nodes);
   const options = { peerPort: CHAOS_PORTS.peer, random: new SeededRandom(1) };
   return stack.use(await LinkProxyNetwork.make(directory, nodes, options));

@@ -74,10 +74,10 @@ async function handOver(
   const shares: number[] = [];
   try {
     await pause(aloneMs);
-    const alone = load.lookAndForget();
+    const alone = load.takeResults();
     cluster.chaos.start(number);
     await victim.ready();
-    load.lookAndForget();
+    load.takeResults();
     const fromMs = performance.now();
     // Clients keep adding hints until all nodes see the victim as up, so wait only for the earlier hints.
     const handedOverMs = await waitFor('the hints have been replayed', handedOverWithinMs, async () => {
@@ -89,7 +89,7 @@ async function handOver(
       return (await cluster.sum('kindred_hints_replayed_total')) >= hints;
     });
     await pause(Math.max(0, Math.min(seconds * 1000, aloneMs) - (performance.now() - fromMs)));
-    const beside = load.lookAndForget();
+    const beside = load.takeResults();
     say(
       `share_min ${shareMin}: ${hints} hints replayed in ${(handedOverMs / 1000).toFixed(1)} s, ` +
         `${Math.round(beside.putsPerSecond)} puts/s during replay`,
@@ -139,7 +139,7 @@ class PutLoad {
   }
 
   /** Returns the results since the previous call. */
-  lookAndForget(): LoadSeen {
+  takeResults(): LoadSeen {
     const latencies = this.#latenciesMs.sort((a, b) => a - b);
     const seconds = (performance.now() - this.#sinceMs) / 1000;
     this.#latenciesMs = [];

@@ -46,7 +46,7 @@ export interface ScannerOptions {
 
 /** A scan reads two of each key's three replicas. */
 const report = ReadReport.create({ replicasAnswered: 2, replicasAgreed: 2 });
-const brokenOff = { code: 14, message: 'no row', detail: undefined };
+const interruptedCallEnd = { code: 14, message: 'no row', detail: undefined };
 
 export class Scanner {
   readonly finished: FinishedScan[] = [];
@@ -117,7 +117,7 @@ export class Scanner {
       await this.#pause(50);
     }
     for (const read of reads.values())
-      if (read.returnedMs === Number.POSITIVE_INFINITY) recorder.readFailed(read, brokenOff);
+      if (read.returnedMs === Number.POSITIVE_INFINITY) recorder.readFailed(read, interruptedCallEnd);
     this.violations.push(...rows.violations);
     if (isDone)
       this.finished.push({

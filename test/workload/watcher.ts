@@ -120,7 +120,7 @@ export class Watcher {
     if (random.percent(goBackPercent)) this.#goBack();
     if (!random.percent(forgetPercent)) return;
     this.#token = noBytes;
-    this.#beginAnew();
+    this.#resetHistory();
   }
 
   #goBack(): void {
@@ -131,7 +131,7 @@ export class Watcher {
     this.#isComplete = true;
   }
 
-  #beginAnew(): void {
+  #resetHistory(): void {
     this.#reading++;
     this.#isComplete = false;
     this.watched.gap();
@@ -159,7 +159,7 @@ export class Watcher {
   #hear({ changes, gap, synced, resumeToken }: WatchResponse): void {
     if (gap) {
       this.gaps++;
-      this.#beginAnew();
+      this.#resetHistory();
     }
     for (const { key: wireKey, state, replayed } of changes) {
       const key = {

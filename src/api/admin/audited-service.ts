@@ -13,7 +13,7 @@ export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefi
     const method = service.definition.methods[name];
     if (typeof permission !== 'object' || !told.has(permission.verb) || method === undefined)
       return [name, handle];
-    const toldHandler = async (request: unknown, call: Call): Promise<unknown> => {
+    const auditedHandler = async (request: unknown, call: Call): Promise<unknown> => {
       const identity = call.rights?.describe().identity ?? '';
       const event = {
         event: 'administration',
@@ -30,7 +30,7 @@ export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefi
         throw error;
       }
     };
-    return [name, toldHandler];
+    return [name, auditedHandler];
   });
   return { ...service, handlers: Object.fromEntries(handlers) };
 }

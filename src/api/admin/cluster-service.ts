@@ -25,7 +25,7 @@ import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type {
   Administration,
   ChangePlan,
-  ChangeWish,
+  ChangeSpec,
   MemberStatus,
   ObservedChange,
 } from '../../reconfiguration/admin/administration.ts';
@@ -47,7 +47,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
     ClusterServiceDefinition,
     {
       async planChange(request: PlanChangeRequest) {
-        return { plan: planMessage(await accepted(administration.plan(wishOf(request)))) };
+        return { plan: planMessage(await accepted(administration.plan(changeRequestOf(request)))) };
       },
       async applyChange({ planId }) {
         if (planId === '') throw invalid('plan_id', 'is required; call PlanChange to get a plan ID');
@@ -126,7 +126,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
   );
 }
 
-function wishOf({ add, remove, replace, weights, zones, lost }: PlanChangeRequest): ChangeWish {
+function changeRequestOf({ add, remove, replace, weights, zones, lost }: PlanChangeRequest): ChangeSpec {
   return {
     add: add.map(nodeId),
     remove: remove.map(nodeId),

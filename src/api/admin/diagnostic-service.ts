@@ -29,7 +29,7 @@ import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import { versionMessage } from '../key-value/read-response.ts';
-import { drawKeys, measureDivergence, mergeViews, type SampledStore } from './divergence.ts';
+import { measureDivergence, mergeViews, type SampledStore, sampleStoreKeys } from './divergence.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
 /** A node's health. Gauge names end with their unit. Each alarm is a sentence that describes a problem. */
@@ -94,8 +94,8 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const count = sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
         const nowMs = env.clock.monotonicMs();
         // Spend half of the time sampling keys and the other half querying their replicas.
-        const drawUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
-        const keys = await drawKeys(sampledStore, env, bucket, count, drawUntilMs);
+        const sampleUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
+        const keys = await sampleStoreKeys(sampledStore, env, bucket, count, sampleUntilMs);
         const divergence = await measureDivergence(coordination, env, keys, call.deadlineMs);
         const { sampled, divergent, unknown, unansweredBy, oldestMs } = divergence;
         const oldestDivergence = oldestMs === undefined ? undefined : durationOfMs(oldestMs);

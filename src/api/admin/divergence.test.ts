@@ -4,7 +4,7 @@ import { bucketOf } from '../../../test/support/services/comparable-replica.ts';
 import type { ReplicaView } from '../../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../../core/causality/record.ts';
 import { nodeId, type PartitionId, partitionId, replicaId } from '../../core/identity.ts';
-import { compareViews, drawKeys, measureDivergence, type SampledStore } from './divergence.ts';
+import { compareViews, measureDivergence, type SampledStore, sampleStoreKeys } from './divergence.ts';
 
 const bucket = bucketOf('default', 3);
 const other = bucketOf('other', 2);
@@ -34,7 +34,7 @@ function names(from: number, count: number): string[] {
 }
 
 async function drawn(store: SampledStore, count: number, seed = 1, only = bucket): Promise<string[]> {
-  const keys = await drawKeys(store, new FakeEnv(seed), only, count, Number.POSITIVE_INFINITY);
+  const keys = await sampleStoreKeys(store, new FakeEnv(seed), only, count, Number.POSITIVE_INFINITY);
   return keys.map(({ recordKey }) => Buffer.from(recordKey).toString());
 }
 
@@ -69,7 +69,7 @@ test('samples all keys about equally often', async () => {
 test('stops sampling at the deadline', async () => {
   const env = new FakeEnv();
   const store = storeOf([names(0, 1_000)]);
-  expect(await drawKeys(store, env, bucket, 100, env.clock.monotonicMs())).toEqual([]);
+  expect(await sampleStoreKeys(store, env, bucket, 100, env.clock.monotonicMs())).toEqual([]);
 });
 
 const nowMicros = 1_700_000_000_000_000;

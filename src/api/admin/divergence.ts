@@ -42,10 +42,10 @@ export interface Divergence {
 const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
-const inspectedAtOnce = 16;
+const inspectConcurrency = 16;
 
 /** Samples `count` keys, or fewer if keys or time run out. `untilMs` is monotonic. Rejects with EngineError. */
-export async function drawKeys(
+export async function sampleStoreKeys(
   store: SampledStore,
   env: Env,
   bucket: Bucket | undefined,
@@ -91,7 +91,7 @@ export async function measureDivergence(
   let divergent = 0;
   const silent = new Set<NodeId>();
   let oldestMicros: number | undefined;
-  await forEachConcurrently(keys, inspectedAtOnce, async ({ bucket, recordKey }) => {
+  await forEachConcurrently(keys, inspectConcurrency, async ({ bucket, recordKey }) => {
     if (env.clock.monotonicMs() >= deadlineMs) return;
     const views = await coordination.inspect(recordKey, bucket, deadlineMs);
     for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);

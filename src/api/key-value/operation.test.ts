@@ -209,7 +209,7 @@ test('returns forwarded results and errors like local ones', async () => {
   expect(await clients.keyValue.delete({ key })).toMatchObject({ dot: { counter: 4 }, versionsHeld: 1 });
 
   other.coordination.before = (operation) => {
-    expect(operation).toMatchObject({ passedOnUnder: 1 });
+    expect(operation).toMatchObject({ forwardedUnder: 1 });
     throw new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
   };
   const failure = await failureOf((options) => clients.keyValue.put({ key, value: text('x') }, options));

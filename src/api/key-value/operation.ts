@@ -270,7 +270,7 @@ export class OperationRun<Name extends OperationName> {
       handoff: handoffOf(options?.handoff ?? 0, bucket),
       deadlineMs,
       encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
-      passedOnUnder: caller.kind === 'client' ? undefined : caller.placedBy,
+      forwardedUnder: caller.kind === 'client' ? undefined : caller.placedBy,
     };
   }
 

@@ -4,7 +4,7 @@ import { equalBytes } from '../../core/bytes.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { RequestMark } from '../../core/linearizable/applied-requests.ts';
+import type { RequestFingerprint } from '../../core/linearizable/applied-requests.ts';
 import { decodeContent } from '../../core/linearizable/key-content.ts';
 import type { Condition } from '../../core/linearizable/key-request.ts';
 import { type LinearizableRecord, revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
@@ -72,7 +72,7 @@ export interface WriteChoices {
   readonly condition: Condition | undefined;
   /** The source of the condition, which determines the error that the client gets if the condition fails. */
   readonly from: 'condition' | 'context' | 'reject' | undefined;
-  readonly mark: RequestMark | undefined;
+  readonly mark: RequestFingerprint | undefined;
   readonly isRetry: boolean;
 }
 

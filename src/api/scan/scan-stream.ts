@@ -40,7 +40,7 @@ export interface FoundMessage<Row> {
   readonly done: boolean;
 }
 
-export interface FoundStreamOptions<Read, Row, Response> {
+export interface ScanStreamOptions<Read, Row, Response> {
   readonly named: NamedRange;
   readonly strength: Strength;
   /** Empty to start from the beginning. */
@@ -79,7 +79,7 @@ export async function serveScan<Read, Row, Response>(
   bucket: string,
   call: StreamingCall<Response>,
   { env, buckets, metrics, layoutVersion, reportIncident, scans }: ScanningNode,
-  optionsOf: () => FoundStreamOptions<Read, Row, Response>,
+  optionsOf: () => ScanStreamOptions<Read, Row, Response>,
 ): Promise<boolean> {
   const startedMs = env.clock.monotonicMs();
   let level = '';
@@ -105,7 +105,7 @@ class FoundStream<Read, Row, Response> {
   readonly #call: StreamingCall<Response>;
   readonly #env: Env;
   readonly #scans: ScanDependencies;
-  readonly #options: FoundStreamOptions<Read, Row, Response>;
+  readonly #options: ScanStreamOptions<Read, Row, Response>;
   /** See `StreamTokens`. */
   readonly #scope: Uint8Array;
   /** The position after the last row that was sent. */
@@ -122,7 +122,7 @@ class FoundStream<Read, Row, Response> {
     call: StreamingCall<Response>,
     env: Env,
     scans: ScanDependencies,
-    options: FoundStreamOptions<Read, Row, Response>,
+    options: ScanStreamOptions<Read, Row, Response>,
   ) {
     this.#call = call;
     this.#env = env;

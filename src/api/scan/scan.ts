@@ -2,7 +2,7 @@ import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
-import { groupsOf, isOfGroup } from '../../core/scan/key-range.ts';
+import { groupsOf, isWithinKeyGroup } from '../../core/scan/key-range.ts';
 import {
   ScanRequest_Content as Content,
   GetResponse,
@@ -21,7 +21,7 @@ import { choiceOf, strengthOf } from '../key-value/request-options.ts';
 import { checkReadOptions } from '../linearizable/linearizable-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
-import { type FoundRow, type FoundStreamOptions, type ScanningNode, serveScan } from './scan-stream.ts';
+import { type FoundRow, type ScanningNode, type ScanStreamOptions, serveScan } from './scan-stream.ts';
 
 /** Permission to read keys under a prefix includes listing them. */
 export const scanPermission: Permission<ScanRequest> = {
@@ -51,7 +51,7 @@ const linearizable: Strength = { kind: 'level', level: 'linearizable' };
 function scanOf(
   request: ScanRequest,
   node: OperationDependencies,
-): FoundStreamOptions<GetResponse, ScanRow, ScanResponse> {
+): ScanStreamOptions<GetResponse, ScanRow, ScanResponse> {
   const { options, resumeToken, limit } = request;
   const content = choiceOf(contents, request.content, 'content', 'content mode') ?? 'keys';
   const keys = namedRange(request.range, node.buckets, node.limits);
@@ -112,7 +112,7 @@ function groupsOnly({ range, reverse }: ScanRequest, { bucket }: NamedRange): Na
 
 function directed(named: NamedRange, reverse: boolean): NamedRange {
   if (!reverse) return named;
-  if (!isOfGroup(named.range))
+  if (!isWithinKeyGroup(named.range))
     throw invalid(
       'reverse',
       'requires range.group, because only the keys within a group are returned in sorted order',

@@ -20,7 +20,7 @@ import { mergedVersion } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { versionMessage } from '../key-value/read-response.ts';
 import { namedRange } from '../scan/named-range.ts';
-import { type FoundStreamOptions, type ScanningNode, serveScan } from '../scan/scan-stream.ts';
+import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
 import { type ImportDependencies, ImportRecords } from './import-records.ts';
 
@@ -74,7 +74,7 @@ export async function exportRecords(
 function exportOf(
   { range, resumeToken }: ExportRequest,
   node: OperationDependencies,
-): FoundStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
+): ScanStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
   const named = namedRange(range, node.buckets, node.limits);
   const { bucket } = named;
   const isLinearizable = bucket.conflictPolicy === 'linearizable';

@@ -104,13 +104,13 @@ async function updateValue(
     return isSame ? 'contained' : 'kept';
   }
   // Omitting the TTL would apply the bucket's default, so write the maximum TTL, which stays if the touch below fails.
-  const isForEver = expiresAt === undefined && bucket.ttlMs !== undefined;
-  const lifeMicros = isForEver ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
+  const needsTtlRemoval = expiresAt === undefined && bucket.ttlMs !== undefined;
+  const lifeMicros = needsTtlRemoval ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
   // The context makes the update fail if another client has written the key since the read.
   const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
   const { context } = await execute(update, request, how, node);
-  if (!isForEver) return 'merged';
+  if (!needsTtlRemoval) return 'merged';
   try {
     await execute(
       touch,

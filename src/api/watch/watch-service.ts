@@ -224,7 +224,7 @@ class ClientWatch {
     for (let from = 0; from < entries.length; ) {
       const keys = entries.slice(from, from + width).map(({ key }) => key);
       from += keys.length;
-      const states = await Promise.all(keys.map((key) => this.#readLed(key)));
+      const states = await Promise.all(keys.map((key) => this.#readFromLeader(key)));
       const read = states.flatMap((state, at) => {
         if (state === undefined) return [];
         const change = changeOf(keys[at] as Uint8Array, state);
@@ -258,7 +258,7 @@ class ClientWatch {
    * in-flight writes, so the watch misses none that the replica has already stored. Returns `undefined` if the client has
    * disconnected. Throws StatusError or OperationError if the key can't be read.
    */
-  async #readLed(recordKey: Uint8Array): Promise<GetResponse | undefined> {
+  async #readFromLeader(recordKey: Uint8Array): Promise<GetResponse | undefined> {
     const { env, keyOperations, tokens } = this.#deps;
     const { omitData } = this.#request;
     const options = omitData ? ReadOptions.create({ omitData }) : undefined;

@@ -62,7 +62,7 @@ class ResponseReader {
     this.ended = new Promise((resolve) =>
       stream.once('close', () => {
         if (this.#canceled !== undefined || headers['grpc-status'] === '0') resolve(this.#canceled);
-        else resolve(reportedFailure(headers) ?? brokenOff(stream, session, error));
+        else resolve(reportedFailure(headers) ?? interruptedCallEnd(stream, session, error));
       }),
     );
   }
@@ -148,7 +148,7 @@ export async function* receiveMessages(
 }
 
 /** Describes a call that ended without a status. Node reports a stream that loses its connection as canceled. */
-function brokenOff(
+function interruptedCallEnd(
   { rstCode }: ClientHttp2Stream,
   session: Http2Session | undefined,
   error: Error | undefined,

@@ -230,7 +230,7 @@ export class ClusterClient {
           !failure.isMistake;
         if (!saysLess || failure.outcome === 'unknown') last = failure;
         // A node also reports overload when it can't load the identity provider's keys.
-        const mayWorkElsewhere = error.isOfThisEndpoint || error.reason === 'NODE_OVERLOADED';
+        const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
         if (!mayWorkElsewhere || (isOnce && error.outcome === 'unknown')) break;
         if (error.outcome === 'unknown') mayHaveHappened = true;
       }

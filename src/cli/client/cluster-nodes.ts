@@ -23,7 +23,7 @@ export type NodeResponse<Response> =
   | { readonly kind: 'failure'; readonly node: ClusterNode; readonly failure: CallFailure };
 
 /** The maximum number of concurrent calls. */
-const askedAtOnceMax = 16;
+const concurrentCallsMax = 16;
 
 export function addNodeOption(command: Command): Command {
   return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
@@ -63,7 +63,7 @@ export function askNodes<Response>(
   nodes: readonly ClusterNode[],
   ask: (node: Node) => Promise<Response>,
 ): Promise<readonly NodeResponse<Response>[]> {
-  const semaphore = new Semaphore(askedAtOnceMax);
+  const semaphore = new Semaphore(concurrentCallsMax);
   return Promise.all(nodes.map((node) => semaphore.run(() => askNode(client, node, ask))));
 }
 

@@ -57,7 +57,7 @@ export class CallFailure extends Error {
   }
 
   /** True if another attempt may succeed: no server responded, the node is draining, or there is a new token to send. */
-  get isOfThisEndpoint(): boolean {
+  get isEndpointSpecific(): boolean {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }
 

@@ -83,7 +83,7 @@ export async function* resumedScan(
         stop,
         silentMsMax: scanSilentMsMax,
       }),
-    isTransient: (failure) => failure.isOfThisEndpoint || transientScanCodes.includes(failure.code),
+    isTransient: (failure) => failure.isEndpointSpecific || transientScanCodes.includes(failure.code),
   });
   const hasLimit = request.limit > 0;
   for await (const message of messages) {

@@ -143,7 +143,7 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   } finally {
     run.progress.clear();
     state = { ...state, bytes: await file.close() };
-    if (!isDone) await tellResume(state, flags, terminal);
+    if (!isDone) await printResumeCommand(state, flags, terminal);
   }
   if (!isDone) return CLIENT_EXIT.failed;
   tellEnd(run, state);
@@ -227,7 +227,7 @@ function tellEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warning
     run.note(`${file} holds full records as JSON Lines. To write CSV, add --format csv`);
 }
 
-async function tellResume(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
+async function printResumeCommand(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
   if (state.token === '') {
     // Nothing was exported yet. Remove the file so that the same command can run again.
     if (flags.output !== undefined) await rm(flags.output);

@@ -140,7 +140,7 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   const written = deleted
     ? await client.mutate(KeyValueServiceDefinition, 'delete', { key, causality, options })
     : await client.mutate(KeyValueServiceDefinition, 'put', request);
-  return tellOutcome(run, keyText, { key, written, deleted, superseded: before.versions.length });
+  return reportOutcome(run, keyText, { key, written, deleted, superseded: before.versions.length });
 }
 
 /** The fields that put and delete responses share. */
@@ -151,7 +151,7 @@ interface Written {
 }
 
 /** Reads the key again, to detect writes that were concurrent with the resolution. */
-async function tellOutcome(
+async function reportOutcome(
   { client, flags, terminal, requestId }: CommandRun<ResolveFlags>,
   keyText: string,
   done: { key: Key; written: Written; deleted: boolean; superseded: number },

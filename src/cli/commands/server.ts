@@ -109,17 +109,17 @@ type HostFlags = ServerFlags & { readonly nodes?: string };
 async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean): Promise<number> {
   tuneGarbageCollection();
   const { log } = nodeLog;
-  const { Node, StartGivenUp } = await import('../../node/node.ts');
+  const { Node, StartAbortedError: StartAbortedError } = await import('../../node/node.ts');
   const ending = nextEnding(log, exitWithParent);
   let node: NodeType;
   try {
     const { config: joined, ...overrides } = await memberOf(config, log, ending);
     node = await Node.start(joined, { ...overrides, log, processMetrics: true }, ending);
   } catch (error) {
-    if (error instanceof StartGivenUp || (error as Error).name === 'JoinGivenUp')
-      return tellEnding(log, await ending);
+    if (error instanceof StartAbortedError || (error as Error).name === 'JoinAbortedError')
+      return logEnding(log, await ending);
     const code = exitCodeOf(error as Error);
-    tellFatal(log, error as Error, 'the node could not start', code, startAdvice(error as Error, config));
+    logFatal(log, error as Error, 'the node could not start', code, startAdvice(error as Error, config));
     return code;
   }
   node.metrics.logLinesLost.readWith(nodeLog.linesLost);
@@ -128,7 +128,7 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
     node.failed.then((error): Ending => ({ kind: 'failed', error })),
     node.removed.then((): Ending => ({ kind: 'removed' })),
   ]);
-  const code = tellEnding(log, end);
+  const code = logEnding(log, end);
   return await stopNode(node, code, log, config.timeouts.drainMs);
 }
 
@@ -178,7 +178,7 @@ function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
 }
 
 /** Logs why the node is stopping, and returns the exit code. Service managers treat 0 as an intentional stop. */
-function tellEnding(log: Logger, end: Ending): number {
+function logEnding(log: Logger, end: Ending): number {
   switch (end.kind) {
     case 'asked':
       log.info({ reason: end.signal }, 'stopping: finishing the requests in flight');
@@ -194,7 +194,7 @@ function tellEnding(log: Logger, end: Ending): number {
       return SERVER_EXIT.ok;
     case 'failed': {
       const code = exitCodeOf(end.error);
-      tellFatal(
+      logFatal(
         log,
         end.error,
         'the node failed and is stopping',
@@ -245,7 +245,7 @@ export function exitCodeOf(error: Error): number {
 }
 
 /** Logs the stack trace only for bugs or at debug level. For an error that an operator can act on, the message is enough. */
-function tellFatal(log: Logger, error: Error, what: string, exitCode: number, advice: string): void {
+function logFatal(log: Logger, error: Error, what: string, exitCode: number, advice: string): void {
   if (exitCode === SERVER_EXIT.failed) {
     log.fatal({ error, exitCode }, what);
     return;

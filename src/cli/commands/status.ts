@@ -149,7 +149,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
       rows,
       columns,
     ),
-    whoSeesWhom(nodes, colors, columns),
+    peerMatrix(nodes, colors, columns),
     ...notes.map((note) => `${colors.red('!')} ${note}\n`),
     plainTextNote(nodes, colors),
   ].join('');
@@ -227,7 +227,7 @@ function otherAlarms({ alarms, sees }: NodeReport): readonly string[] {
   );
 }
 
-function whoSeesWhom(nodes: readonly NodeReport[], colors: Colors, columns: number): string {
+function peerMatrix(nodes: readonly NodeReport[], colors: Colors, columns: number): string {
   const responding = nodes.filter(({ error }) => error === null);
   if (nodes.length < 2 || responding.length === 0) return '';
   if (nodes.length > matrixNodesMax) return '';

@@ -60,7 +60,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
     stop,
     open: (endpoint) =>
       client.stream(endpoint, WatchServiceDefinition, 'watch', [request], { stop, silentMsMax }),
-    isTransient: mayGoOnElsewhere,
+    isTransient: isTransientWatchFailure,
   });
   let left = flags.count ?? Number.POSITIVE_INFINITY;
   for await (const whole of messages) {
@@ -107,8 +107,8 @@ function targetOf(keyText: string | undefined, flags: WatchFlags): WatchRequest[
 }
 
 /** Another node may accept the watch if this one is draining, is cut off from its peers, or has reached its watch limit. */
-function mayGoOnElsewhere(failure: CallFailure): boolean {
-  return failure.isOfThisEndpoint || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
+function isTransientWatchFailure(failure: CallFailure): boolean {
+  return failure.isEndpointSpecific || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
 }
 
 function gapText(isCurrentTold: boolean): string {

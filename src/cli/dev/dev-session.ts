@@ -43,7 +43,7 @@ export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificate
 }
 
 /** Returns the exit code of `dev` after its nodes exit unexpectedly. A node that was stopped externally exits with 0. */
-function codeOfUnasked(exitCode: number | undefined): number {
+function unexpectedExitCode(exitCode: number | undefined): number {
   return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
 }
 
@@ -236,10 +236,10 @@ class DevSession {
     this.say(colors.red(`${id} has ended: ${how}; ${this.afterDeath(id, exitCode)}`));
     if (this.cluster.ids.every((other) => this.cluster.state(other) === 'stopped')) {
       this.say(colors.red(`all nodes have ended`));
-      if (!this.takesCommands || !this.announced) this.stop(codeOfUnasked(exitCode));
+      if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
     } else if (!this.announced && exitCode !== SERVER_EXIT.ok) {
       // A node that can't start needs fixing. Exit code 0 is different: an interrupted removal has finished.
-      this.stop(codeOfUnasked(exitCode));
+      this.stop(unexpectedExitCode(exitCode));
     }
   }
 

@@ -6,7 +6,7 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { ClusterClient } from '../client/client.ts';
 import { ExportNode } from './export-stream.ts';
-import { isPassing } from './retry-budget.ts';
+import { isTransientFailure } from './retry-budget.ts';
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {
@@ -69,7 +69,7 @@ test('abandons a machine that vanishes during an export, with a retryable error'
   vanish();
   const failure = await parts.next().catch((error: unknown) => error);
   expect(failure).toMatchObject({ code: 'UNAVAILABLE', endpoint: address });
-  expect(isPassing(failure as never)).toBe(true);
+  expect(isTransientFailure(failure as never)).toBe(true);
 });
 
 test('abandons a machine that vanished before the export', async () => {

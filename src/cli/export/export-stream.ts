@@ -18,7 +18,7 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import { resumedStream } from '../client/resumed-stream.ts';
-import { isOutdated, isPassing } from './retry-budget.ts';
+import { isOutdated, isTransientFailure } from './retry-budget.ts';
 
 /** Records stay encoded here, because only record-json.ts needs their content. */
 export interface ExportedPart extends Omit<ExportResponse, 'records'> {
@@ -72,7 +72,7 @@ export async function* exportRange(
   const parts = resumedStream(client, {
     stop,
     open: (endpoint) => new ExportNode(client, endpoint).export(request, stop),
-    isTransient: (failure) => isPassing(failure) || isOutdated(failure, mapNumber),
+    isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapNumber),
     waitsForFirst: true,
   });
   for await (const part of parts) {

@@ -11,7 +11,7 @@ import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
 import { recordBytes } from './record-json.ts';
 import type { RecordLine } from './record-lines.ts';
-import { isPassing, RetryBudget } from './retry-budget.ts';
+import { isTransientFailure, RetryBudget } from './retry-budget.ts';
 
 export interface ImportTotals {
   /** Records that were merged into the cluster. */
@@ -58,7 +58,7 @@ const chunkBytes = 512 * 1024;
 const pieceBytes = 3 * 1024 * 1024;
 /** The node processes one message while the next is in flight. */
 const unansweredMax = 2;
-const failuresTold = 10;
+const failuresShownMax = 10;
 
 export interface ImportRunOptions {
   /** Overrides the records' bucket. */
@@ -104,7 +104,7 @@ export class ImportRun {
       const failures = ended.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []));
       endpoints = endpoints.filter((_, at) => ended[at]?.status === 'fulfilled');
       // The remaining nodes take over from an unreachable one.
-      const other = failures.find((failure) => !isOfOneNode(failure));
+      const other = failures.find((failure) => !isNodeSpecific(failure));
       if (other !== undefined || endpoints.length === 0) throw other ?? failures[0];
       // A failed stream may still be requeuing the chunk that it was about to send.
       await setImmediate();
@@ -134,7 +134,7 @@ export class ImportRun {
       }
       if (this.#isDone) this.#end.abort();
     } catch (error) {
-      if (!isOfOneNode(error)) this.#end.abort();
+      if (!isNodeSpecific(error)) this.#end.abort();
       throw error;
     } finally {
       node.close();
@@ -161,7 +161,7 @@ export class ImportRun {
     } catch (error) {
       this.#waiting.push(...new Set(unanswered.map(({ chunk }) => chunk)));
       if (signal.aborted) return undefined;
-      if (error instanceof CallFailure && isPassing(error)) return error;
+      if (error instanceof CallFailure && isTransientFailure(error)) return error;
       throw error;
     } finally {
       sending.isOver = true;
@@ -206,10 +206,10 @@ export class ImportRun {
     for (const { index, status } of failures) {
       const record = chunk.records[index] as EncodedRecord;
       const failure = itemFailure(status ?? ItemStatus.create(), endpoint);
-      if (isPassing(failure)) {
+      if (isTransientFailure(failure)) {
         passing = failure;
         again.push(record);
-      } else if (endsAll(failure)) throw failure;
+      } else if (affectsAllRecords(failure)) throw failure;
       else this.#failed(record.place, failure.message);
     }
     if (again.length > 0) this.#waiting.push({ ...chunk, records: again });
@@ -221,7 +221,7 @@ export class ImportRun {
   #failed(place: string, message: string): void {
     const { totals } = this;
     totals.failed++;
-    if (totals.failures.length < failuresTold) totals.failures.push(`${place}: ${message}`);
+    if (totals.failures.length < failuresShownMax) totals.failures.push(`${place}: ${message}`);
   }
 
   #finished({ number, lines }: Chunk): void {
@@ -306,11 +306,11 @@ function messagesOf({ records }: Chunk): readonly Uint8Array[] {
 }
 
 /** Returns true if another node might succeed. */
-function isOfOneNode(failure: unknown): boolean {
-  return failure instanceof CallFailure && failure.isOfThisEndpoint;
+function isNodeSpecific(failure: unknown): boolean {
+  return failure instanceof CallFailure && failure.isEndpointSpecific;
 }
 
 /** Returns true for a failure that would repeat for every record, such as a missing permission or bucket. */
-function endsAll({ code, reason }: CallFailure): boolean {
+function affectsAllRecords({ code, reason }: CallFailure): boolean {
   return code === 'PERMISSION_DENIED' || code === 'UNAUTHENTICATED' || reason === 'BUCKET_UNKNOWN';
 }

@@ -18,7 +18,7 @@ const passing: ReadonlySet<string> = new Set([
 const lasting: ReadonlySet<string> = new Set(['TOO_LARGE', 'DISK_FULL']);
 
 /** Returns true if a retry may succeed. */
-export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
+export function isTransientFailure({ code, reason, hasNewToken }: CallFailure): boolean {
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 

@@ -6,7 +6,7 @@ import { ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/exp
 import { ClusterClient } from '../client/client.ts';
 import type { CallFailure } from '../client/failure.ts';
 import { ExportNode } from './export-stream.ts';
-import { isPassing } from './retry-budget.ts';
+import { isTransientFailure } from './retry-budget.ts';
 
 test('a stream whose token has expired is retried only if there is a new token', async () => {
   let token = 'first';
@@ -37,7 +37,7 @@ test('a stream whose token has expired is retried only if there is a new token',
       for await (const _ of stream);
       return undefined;
     } catch (error) {
-      return isPassing(error as CallFailure);
+      return isTransientFailure(error as CallFailure);
     }
   };
   expect(await isRetried(node.export(ExportRequest.create(), signal))).toBe(true);

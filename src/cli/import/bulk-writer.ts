@@ -20,7 +20,7 @@ import {
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode } from '../export/export-stream.ts';
-import { isOutdated, isPassing, RetryBudget } from '../export/retry-budget.ts';
+import { isOutdated, isTransientFailure, RetryBudget } from '../export/retry-budget.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 
@@ -318,7 +318,7 @@ export class BulkWriter {
   }
 
   #isTransient(failure: CallFailure): boolean {
-    return isPassing(failure) || isOutdated(failure, this.#target.mapNumber);
+    return isTransientFailure(failure) || isOutdated(failure, this.#target.mapNumber);
   }
 }
 

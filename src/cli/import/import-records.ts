@@ -47,15 +47,15 @@ export async function importRecords(
   } catch (error) {
     if (!(error instanceof IncompleteExport)) {
       // Resuming skips rejected records, so they must be reported now. With --json, the error document lists them.
-      tellTotals(run, totals);
-      tellResume(run, totals, files);
+      printTotals(run, totals);
+      printResumeCommand(run, totals, files);
       throw error;
     }
     problem = error.message;
   }
-  run.print({ ...totals, problem }, () => tellTotals(run, totals));
+  run.print({ ...totals, problem }, () => printTotals(run, totals));
   if (problem !== null) run.note(`the export is incomplete: ${problem}`);
-  if (interrupted.aborted) tellResume(run, totals, files);
+  if (interrupted.aborted) printResumeCommand(run, totals, files);
   const isWhole = problem === null && totals.failed === 0 && !interrupted.aborted;
   return isWhole ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
@@ -91,7 +91,11 @@ async function checkFile(file: string): Promise<void> {
   }
 }
 
-function tellResume(run: CommandRun<ImportFlags>, { done }: ImportTotals, files: readonly string[]): void {
+function printResumeCommand(
+  run: CommandRun<ImportFlags>,
+  { done }: ImportTotals,
+  files: readonly string[],
+): void {
   const { flags } = run;
   const skip = done + (flags.skip ?? 0);
   const options = optionWords({ ...flags, skip: skip || undefined }, 'bucket', 'incomplete', 'skip');
@@ -100,7 +104,7 @@ function tellResume(run: CommandRun<ImportFlags>, { done }: ImportTotals, files:
   );
 }
 
-function tellTotals(run: CommandRun, { merged, contained, kept, failed, failures }: ImportTotals): void {
+function printTotals(run: CommandRun, { merged, contained, kept, failed, failures }: ImportTotals): void {
   run.note(`imported ${recordsText(merged)} (${grouped(contained)} already present)`);
   if (kept > 0) run.note(`skipped ${grouped(kept)} linearizable keys that already have a different value`);
   for (const failure of failures) run.note(failure);

@@ -51,7 +51,7 @@ export interface PeerReport {
 }
 
 /** The maximum number of concurrent calls. */
-const askedAtOnceMax = 16;
+const concurrentCallsMax = 16;
 /** Above this size, the report lists only peers that aren't up, because the full matrix grows quadratically. */
 const allPeersMax = 64;
 const askMs = 2000;
@@ -88,7 +88,7 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
   }));
   const members = topology?.nodes ?? [];
   const all = members.length <= allPeersMax;
-  const semaphore = new Semaphore(askedAtOnceMax);
+  const semaphore = new Semaphore(concurrentCallsMax);
   const ask = (node: Node): Promise<NodeReport> => {
     waitingFor.add(node.id);
     return nodeReport(node, all, client).finally(() => waitingFor.delete(node.id));
@@ -104,7 +104,7 @@ async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Pro
 }
 
 async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Promise<NodeReport> {
-  const own = await ownWords(node, all, asking);
+  const own = await selfReport(node, all, asking);
   return {
     id: node.id,
     address: node.address,
@@ -119,7 +119,7 @@ async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Prom
   };
 }
 
-async function ownWords(
+async function selfReport(
   node: Node,
   all: boolean,
   asking: ClusterClient,

@@ -109,7 +109,8 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
 
 /** Returns the message with API names replaced by their command-line equivalents. */
 function messageText(failure: CallFailure): string {
-  if (failure.reason === 'BUCKET_UNKNOWN') return failure.message.replace(/: (call|name one of) ListBuckets.*$/, '');
+  if (failure.reason === 'BUCKET_UNKNOWN')
+    return failure.message.replace(/: (call|name one of) ListBuckets.*$/, '');
   const field = /^([a-z_]+(?:\.[a-z_]+)*): /.exec(failure.message)?.[1];
   const flag = field === undefined ? undefined : FLAG_OF_FIELD.get(field);
   return flag === undefined || field === undefined

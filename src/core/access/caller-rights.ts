@@ -5,7 +5,7 @@ import type { Caller } from '../tls/caller.ts';
 import type { AccessMode, AccessPolicy } from './access-policy.ts';
 import type { Target, Verb } from './permission.ts';
 
-export interface ShownCredentials {
+export interface PresentedCredentials {
   /** The `authorization` header. */
   readonly authorization: string | undefined;
   /** The subject of the verified client certificate. */

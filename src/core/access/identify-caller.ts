@@ -7,7 +7,7 @@ import type { Failure } from '../coordinator/failure.ts';
 import type { Caller } from '../tls/caller.ts';
 import { type AccessToken, anonymous } from './access-policy.ts';
 import type { AccessTable } from './access-table.ts';
-import type { ShownCredentials } from './caller-rights.ts';
+import type { PresentedCredentials } from './caller-rights.ts';
 import { permissionText, type Target, type Verb } from './permission.ts';
 import type { Rights } from './rights.ts';
 
@@ -53,7 +53,7 @@ const otherNodeRetryMs = 50;
 
 export function identifyCaller(
   table: AccessTable,
-  { authorization, certificate }: ShownCredentials,
+  { authorization, certificate }: PresentedCredentials,
   checks: TokenChecks,
   nowMicros: number,
 ): IdentifiedCaller {

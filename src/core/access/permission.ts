@@ -33,7 +33,7 @@ export function onCluster(verb: Verb): Permission<unknown> {
 
 /** An empty bucket name means the bucket "default". */
 export function onBucket<Request>(verb: Verb, bucketOf: (request: Request) => string): Permission<Request> {
-  return { verb, on: (request) => ({ kind: 'bucket', bucket: usualName(bucketOf(request)) }) };
+  return { verb, on: (request) => ({ kind: 'bucket', bucket: bucketOrDefault(bucketOf(request)) }) };
 }
 
 /** An empty bucket name means all buckets. */
@@ -63,7 +63,7 @@ export function onKey<Request extends { readonly key?: NamedKey | undefined }>(
 export function onAnything<Request>(bucketOf?: (request: Request) => string): Permission<Request> {
   return {
     verb: 'any',
-    on: (request) => ({ kind: 'anything', bucket: bucketOf && usualName(bucketOf(request)) }),
+    on: (request) => ({ kind: 'anything', bucket: bucketOf && bucketOrDefault(bucketOf(request)) }),
   };
 }
 
@@ -71,8 +71,8 @@ export function onAnything<Request>(bucketOf?: (request: Request) => string): Pe
 export function keyTarget(key: NamedKey | undefined): Target {
   // Prefix grants apply only to keys without a group.
   if (key?.group !== undefined && key.group.length > 0)
-    return { kind: 'bucket', bucket: usualName(key.bucket) };
-  return { kind: 'key', bucket: usualName(key?.bucket ?? ''), key: key?.key ?? noBytes };
+    return { kind: 'bucket', bucket: bucketOrDefault(key.bucket) };
+  return { kind: 'key', bucket: bucketOrDefault(key?.bucket ?? ''), key: key?.key ?? noBytes };
 }
 
 /** A range requires permission on all keys with its prefix. */
@@ -82,7 +82,7 @@ export function rangeTarget(range: NamedRange | undefined): Target {
 
 const noBytes = new Uint8Array(0);
 
-function usualName(bucket: string): string {
+function bucketOrDefault(bucket: string): string {
   return bucket === '' ? 'default' : bucket;
 }
 

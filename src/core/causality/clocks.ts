@@ -192,7 +192,7 @@ export interface OwnReplica {
  * Returns true if this replica's next write could reuse a dot, because `incoming` covers writes in a reusable epoch that the
  * replica has lost.
  */
-export function couldRepeat(
+export function couldReuseDot(
   local: VectorClock | undefined,
   incoming: VectorClock,
   { replica, epochFloor }: Pick<OwnReplica, 'replica' | 'epochFloor'>,

@@ -10,10 +10,10 @@ import type { KnownUpdate } from '../crdt/known-update.ts';
 import { type Update, updateOfRequest, updateState } from '../crdt/typed-state.ts';
 import { coordinatingActor, counterOf, covers, type Dot, emptyClock, withDot } from './clocks.ts';
 import {
+  type AppliedUpdate,
+  type AppliedWrite,
   decideWrite,
   latestWrittenAt,
-  type MadeUpdate,
-  type MadeWrite,
   type WriteDecision,
   type WriteIntent,
   type WriteRules,
@@ -66,9 +66,11 @@ export function canJoin({ changes, context, isRetry }: UpdateIntent): boolean {
   return !isRetry && context === undefined && changes.length > 0 && !changes.some(removesSeen);
 }
 
-function withOthers(first: MadeWrite, others: readonly UpdateIntent[], rules: UpdateRules): MadeWrite {
+function withOthers(first: AppliedWrite, others: readonly UpdateIntent[], rules: UpdateRules): AppliedWrite {
   let { record } = first;
-  const made: (MadeUpdate | undefined)[] = [{ dot: first.dot, context: first.context, state: record.state }];
+  const made: (AppliedUpdate | undefined)[] = [
+    { dot: first.dot, context: first.context, state: record.state },
+  ];
   for (const other of others) {
     // The reported earlier attempt applies only to the first update.
     const next = decideUpdate(record, other, { ...rules, attempt: undefined, hasQuorum: false });

@@ -67,21 +67,21 @@ export interface WriteIntent {
 }
 
 /** One update in a batched record write. */
-export interface MadeUpdate {
+export interface AppliedUpdate {
   readonly dot: Dot;
   readonly context: CausalContext;
   /** The state right after this update. */
   readonly state: TypedState | undefined;
 }
 
-export interface MadeWrite {
+export interface AppliedWrite {
   readonly kind: 'write';
   readonly record: VersionedRecord;
   readonly dot: Dot;
   /** Covers this write and the versions that it superseded, but not siblings that the writer never read. */
   readonly context: CausalContext;
   /** The results of this update and `UpdateIntent.others`, in order. An undefined entry must be applied separately. */
-  readonly made?: readonly (MadeUpdate | undefined)[];
+  readonly made?: readonly (AppliedUpdate | undefined)[];
   /**
    * True if the write only removes from a CRDT. It is then exempt from the record size limit, even if its metadata grows the
    * record.
@@ -90,7 +90,7 @@ export interface MadeWrite {
 }
 
 export type WriteDecision =
-  | MadeWrite
+  | AppliedWrite
   /** A retry of a known request. Nothing is written, but the record is replicated again to meet the retry's consistency level. */
   | {
       readonly kind: 'replayed';

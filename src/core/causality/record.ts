@@ -154,7 +154,7 @@ export function siblingsOf(record: VersionedRecord | undefined): number {
  * Returns the number of siblings including `written`, so more than 1 indicates concurrent writes. Returns 0 (unknown) if `written`
  * has already been superseded.
  */
-export function versionsBeside(record: VersionedRecord, written: Dot): number {
+export function siblingsIncluding(record: VersionedRecord, written: Dot): number {
   const version = record.versions.find(({ dot }) => sameDot(dot, written));
   if (version === undefined) return 0;
   // The version was just written, so its timestamp serves as the current time.

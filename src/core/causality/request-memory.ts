@@ -17,7 +17,7 @@ import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
   clockHash,
   compareDots,
-  couldRepeat,
+  couldReuseDot,
   covers,
   type Dot,
   emptyClock,
@@ -291,7 +291,7 @@ export function receiveRecord(
 ): VersionedRecord {
   const both = local === undefined ? incoming : mergeRecords(local, incoming, policy);
   const merged = withoutReplaced(both, local ?? incoming, incoming, requests);
-  if (!couldRepeat(local?.clock, incoming.clock, own)) return merged;
+  if (!couldReuseDot(local?.clock, incoming.clock, own)) return merged;
   const reborn = { replica: own.replica, epoch: own.nextEpoch(), counter: 1 };
   return { ...merged, clock: withDot(merged.clock, reborn) };
 }

@@ -46,7 +46,7 @@ export function beginChange(
     step === undefined || step === 'copy',
     'a change can only start when none is in progress, or replace one in the copy phase',
   );
-  const change = { step: 'copy', other: next, ...withoutThese([...without, ...lost.nodes]) } as const;
+  const change = { step: 'copy', other: next, ...withoutField([...without, ...lost.nodes]) } as const;
   return followedBy(map, { present: map.present, change, lost: lostWith(map, lost.stores) });
 }
 
@@ -57,7 +57,7 @@ export function abortChange(
 ): MapDraft {
   const { present, change } = map;
   assert(change !== undefined, 'a change must be in progress');
-  const unneeded = withoutThese([...(change.without ?? []), ...lost.nodes]);
+  const unneeded = withoutField([...(change.without ?? []), ...lost.nodes]);
   return followedBy(map, {
     present,
     change: { step: 'tidy', other: change.other, ...unneeded },
@@ -159,6 +159,6 @@ export function lostWith({ lost }: ClusterMap, stores: readonly number[]): reado
 }
 
 /** Builds the sorted, deduplicated `without` field, which is omitted if it would be empty. */
-export function withoutThese(nodes: readonly NodeId[]): Pick<LayoutChange, 'without'> {
+export function withoutField(nodes: readonly NodeId[]): Pick<LayoutChange, 'without'> {
   return nodes.length === 0 ? {} : { without: [...new Set(nodes)].sort() };
 }

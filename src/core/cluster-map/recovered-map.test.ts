@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../identity.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
-import { isOfLostPart, recoveredMap, recoveredNumber } from './recovered-map.ts';
+import { isFromOtherSideOfSplit, recoveredMap, recoveredNumber } from './recovered-map.ts';
 
 const members = ['n1', 'n2', 'n3'].map((id) => ({ id: nodeId(id) }) as MapMember);
 const present = { members, buckets: [] };
@@ -36,8 +36,8 @@ test('a recovery declares stores lost and lets a change in progress continue wit
 
 test('the two sides of a split ignore each other, but a lost node adopts the recovered map', () => {
   const [one, other] = [{ lost: [1, 2, 9] }, { lost: [3, 9] }];
-  expect(isOfLostPart(other, one, 3)).toBe(true);
-  expect(isOfLostPart(one, other, 1)).toBe(true);
-  expect(isOfLostPart(one, settled, 1)).toBe(false);
-  expect(isOfLostPart(other, one, 4)).toBe(false);
+  expect(isFromOtherSideOfSplit(other, one, 3)).toBe(true);
+  expect(isFromOtherSideOfSplit(one, other, 1)).toBe(true);
+  expect(isFromOtherSideOfSplit(one, settled, 1)).toBe(false);
+  expect(isFromOtherSideOfSplit(other, one, 4)).toBe(false);
 });

@@ -12,7 +12,7 @@
  */
 
 import type { NodeId } from '../identity.ts';
-import { followedBy, lostWith, type MapDraft, withoutThese } from './change-steps.ts';
+import { followedBy, lostWith, type MapDraft, withoutField } from './change-steps.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /** An upper bound on the number of maps between two recoveries. */
@@ -35,7 +35,7 @@ export function recoveredMap(
 ): MapDraft {
   const { change, voters } = map;
   const next = followedBy(map, {
-    change: change && { ...change, ...withoutThese([...(change.without ?? []), ...lost.nodes]) },
+    change: change && { ...change, ...withoutField([...(change.without ?? []), ...lost.nodes]) },
     lost: lostWith(map, lost.stores),
     ...(voters && {
       voters: voters.map((voter) =>
@@ -50,7 +50,7 @@ export function recoveredMap(
  * Detects a split cluster: `other` comes from members that `own` declares lost, and it declares this store lost in turn. Each side
  * then continues independently, because adopting the other's map would discard all of this side's data.
  */
-export function isOfLostPart(
+export function isFromOtherSideOfSplit(
   other: Pick<ClusterMap, 'lost'>,
   own: Pick<ClusterMap, 'lost'>,
   store: number,

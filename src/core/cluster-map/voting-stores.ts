@@ -74,7 +74,7 @@ export function votersOf(
 }
 
 /** An upper bound on the number of ballots that a partition uses between two losses of a majority. */
-const roundsLeftOut = 2 ** 18;
+const ballotsSkipped = 2 ** 18;
 
 /**
  * Returns the ballot floor for the next map. It rises when a majority of some replica set may have lost their stores, because the
@@ -91,7 +91,7 @@ export function roundsFromOf(
   const copies = Math.min(...copiesOfLinearizable(next), next.voters?.length ?? 0);
   const isNew = replaced.length > 0 || [...gone].some((node) => !known.has(node));
   if (gone.size < quorumOf(copies) || !isNew) return roundsFrom;
-  return Math.min((roundsFrom ?? 0) + roundsLeftOut, roundMax - roundsLeftOut);
+  return Math.min((roundsFrom ?? 0) + ballotsSkipped, roundMax - ballotsSkipped);
 }
 
 /** Returns the members whose new store gets to vote immediately, without promises or anti-entropy. See `votersOf`. */

@@ -73,8 +73,8 @@ test('uses fallback nodes only when the replicas cannot meet the level, and only
   core.failed(C, 'lost', true);
   expect([core.fallbackNodes(), core.step().kind]).toEqual([[{ fallback: D, target: B }], 'wait']);
   expect(core.fallbackNodes()).toEqual([]);
-  core.stoodIn(D);
-  core.stoodIn(D);
+  core.fallbackStored(D);
+  core.fallbackStored(D);
   expect([core.step().kind, core.acked, core.hinted]).toEqual(['done', 1, 1]);
 });
 
@@ -84,7 +84,7 @@ test('does not wait for a replica that is presumed down, but counts its response
   expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
   core.acknowledged(C, true);
   expect([core.step().kind, core.acked, core.hinted]).toEqual(['done', 2, 0]);
-  core.stoodIn(D);
+  core.fallbackStored(D);
   expect([core.step().kind, core.hinted]).toEqual(['done', 1]);
 });
 
@@ -124,14 +124,14 @@ test('a replica with both an acknowledgment and a hint counts once, in either or
   const late = coreOf({ required: 3, fallbacks: [D], down: [C] });
   late.acknowledged(A, true);
   expect(late.fallbackNodes()).toEqual([{ fallback: D, target: C }]);
-  late.stoodIn(D);
+  late.fallbackStored(D);
   expect([late.acked, late.hinted]).toEqual([1, 1]);
   late.acknowledged(C, true);
   expect([late.acked, late.hinted, late.step().kind]).toEqual([2, 0, 'wait']);
   const early = coreOf({ required: 3, fallbacks: [D], down: [C] });
   early.fallbackNodes();
   early.acknowledged(C, true);
-  early.stoodIn(D);
+  early.fallbackStored(D);
   expect([early.acked, early.hinted]).toEqual([1, 0]);
 });
 
@@ -139,11 +139,11 @@ test('a replica that fails after it has a hint gets no second hint, which would 
   const core = coreOf({ required: 3, fallbacks: [D, E], down: [B] });
   core.acknowledged(A, true);
   expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
-  core.stoodIn(D);
+  core.fallbackStored(D);
   core.failed(B, 'not-sent', true);
   core.failed(C, 'lost', true);
   expect(core.fallbackNodes()).toEqual([{ fallback: E, target: C }]);
-  core.stoodIn(E);
+  core.fallbackStored(E);
   expect([core.acked, core.hinted, core.step().kind]).toEqual([1, 2, 'done']);
 });
 

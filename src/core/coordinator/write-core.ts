@@ -10,6 +10,7 @@ import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
 import { allBits, bitsOfGroups, countBits, type ResponseGroup, replicasMax } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
+import { type OperationError, unmetLevel } from './failure.ts';
 
 export type WriteStep =
   | { readonly kind: 'wait' }
@@ -99,7 +100,7 @@ export class WriteCore {
 
   /**
    * Returns the fallback nodes to contact now, each for a different replica: as many as the groups need if the remaining replicas
-   * can't meet the level. Each pair is returned once. Report each result with `stoodIn` or `fallbackFailed`.
+   * can't meet the level. Each pair is returned once. Report each result with `fallbackStored` or `fallbackFailed`.
    */
   fallbackNodes(): readonly FallbackNode[] {
     const { fallbacks = none } = this.#options;
@@ -118,7 +119,7 @@ export class WriteCore {
   }
 
   /** Records that the fallback node has durably stored its hint. */
-  stoodIn(fallback: NodeId): void {
+  fallbackStored(fallback: NodeId): void {
     const target = this.#endFallback(fallback);
     if (target !== undefined) this.#hintedBits |= this.#bitOf(target) & ~this.#ackedBits;
   }
@@ -268,4 +269,9 @@ export class WriteCore {
     const at = this.#missing?.indexOf(replica) ?? -1;
     if (at >= 0) this.#missing?.splice(at, 1);
   }
+}
+
+export function writeFailure({ shortfall, failures }: WriteCore, alive: number): OperationError {
+  // The coordinating replica has the write even if all other replicas failed.
+  return unmetLevel({ outcome: 'unknown', ...shortfall, alive, failures });
 }

@@ -1,13 +1,13 @@
 /** The results of a write on the node that creates its version, which is a replica or a fallback node. */
 
 import type { Dot } from '../causality/clocks.ts';
-import type { MadeWrite, WriteDecision } from '../causality/coordinated-write.ts';
+import type { AppliedWrite, WriteDecision } from '../causality/coordinated-write.ts';
 import { type CausalContext, siblingsOf, type VersionedRecord } from '../causality/record.ts';
 import type { Bucket } from '../layout/bucket.ts';
 import type { Failure } from './failure.ts';
 
 /** A version that this node created and stored, either now or during an earlier attempt of the same request. */
-export interface WrittenVersion extends Pick<MadeWrite, 'made'> {
+export interface WrittenVersion extends Pick<AppliedWrite, 'made'> {
   readonly kind: 'written';
   readonly dot: Dot;
   /** The writer's context after the write. */

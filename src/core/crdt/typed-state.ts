@@ -160,8 +160,7 @@ export function encodeState(state: TypedState, writer: StateWriter): void {
 export function decodeState(reader: StateReader): TypedState {
   const { lives, changedAt, expiry } = readHead(reader);
   const fields = decodeFields(reader);
-  if (fields.some(exists) !== lives)
-    throw reader.malformed("state's live flag doesn't match its fields");
+  if (fields.some(exists) !== lives) throw reader.malformed("state's live flag doesn't match its fields");
   const updates = reader.list(compareUpdates, () => KnownUpdate.decode(reader, changedAt));
   if (updates.length > updatesMax) throw reader.malformed(`state has too many updates: ${updates.length}`);
   return { fields, changedAt, expiry, updates };

@@ -1,7 +1,13 @@
 import { expect, test } from 'vitest';
-import { findRequest, noRequests, type RequestMark, requestsMax, withRequest } from './applied-requests.ts';
+import {
+  findRequest,
+  noRequests,
+  type RequestFingerprint,
+  requestsMax,
+  withRequest,
+} from './applied-requests.ts';
 
-const markOf = (number: number): RequestMark => ({
+const markOf = (number: number): RequestFingerprint => ({
   id: Uint8Array.of(number, 0, 0, 0, 0, 0, 0, 1),
   body: number,
 });

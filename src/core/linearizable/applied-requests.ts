@@ -16,7 +16,7 @@ export const requestsMax = 32;
 export const noRequests: Uint8Array = new Uint8Array(0);
 
 /** The fingerprint that identifies a retry of a write. */
-export interface RequestMark {
+export interface RequestFingerprint {
   /** An 8-byte hash of the client's request ID. */
   readonly id: Uint8Array;
   /** A 32-bit checksum of the request body, which a retry must match. */
@@ -34,7 +34,7 @@ const unseen: SeenRequest = { kind: 'unseen' };
 /** Looks up a request. If `body` is omitted, only the ID has to match. */
 export function findRequest(
   requests: Uint8Array,
-  { id, body }: Pick<RequestMark, 'id'> & Partial<RequestMark>,
+  { id, body }: Pick<RequestFingerprint, 'id'> & Partial<RequestFingerprint>,
 ): SeenRequest {
   for (let at = requests.length - entryLength; at >= 0; at -= entryLength) {
     if (!hasIdAt(requests, at, id)) continue;
@@ -54,7 +54,7 @@ export interface KeptRequests {
 /** Appends a request, and evicts the oldest entries so that at most `max` remain. */
 export function withRequest(
   requests: Uint8Array,
-  { id, body }: RequestMark,
+  { id, body }: RequestFingerprint,
   stamp: number,
   max: number,
 ): KeptRequests {

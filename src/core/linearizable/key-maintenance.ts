@@ -76,7 +76,7 @@ export function* rewriteRecord(
  * During the joint phase, ensures that a majority of both the old and the new acceptors holds the key and the partition's revision
  * floor. Once that is true for every key, the new acceptors can take over.
  */
-export function* handOverKey(lead: Leadership, key: LedKey): Asking<boolean> {
+export function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
   // Read the floor after the key, because an acceptor may have removed tombstones up to this point.

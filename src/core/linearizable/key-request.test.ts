@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import { noRequests, type RequestMark, withRequest } from './applied-requests.ts';
+import { noRequests, type RequestFingerprint, withRequest } from './applied-requests.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 
 const data = Uint8Array.of(1);
-const mark: RequestMark = { id: new Uint8Array(8), body: 5 };
+const mark: RequestFingerprint = { id: new Uint8Array(8), body: 5 };
 const present: LinearizableRecord = {
   stamp: 50,
   revision: 40,

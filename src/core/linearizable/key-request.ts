@@ -1,4 +1,4 @@
-import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
+import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 
@@ -30,7 +30,7 @@ export interface KeyRequest {
     | ((state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
     | undefined;
   /** Without a fingerprint, a retry is applied again. */
-  readonly mark: RequestMark | undefined;
+  readonly mark: RequestFingerprint | undefined;
   /** True if the client may have sent the request before. */
   readonly isRetry: boolean;
   /** True if the request may wait to be committed in a batch with other requests. */

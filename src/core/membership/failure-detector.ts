@@ -9,8 +9,8 @@
 import { assert } from '../assert.ts';
 import { LocalHealth } from './local-health.ts';
 import {
+  type CheckContext,
   type FoundState,
-  type LookContext,
   type PeerState,
   PeerSuspicion,
   type SuspicionOptions,
@@ -30,11 +30,11 @@ export interface FailureDetectorOptions extends SuspicionOptions {
   /** The interval between calls to `look`. */
   readonly lookMs: number;
   /** A call to `look` that is this late means that this process stalled. */
-  readonly standstillMs: number;
+  readonly stallMs: number;
 }
 
 /** Secondhand information from gossip. */
-export interface Hearsay {
+export interface GossipView {
   /** Returns the latest incarnation that a node has announced, or 0 for none. */
   incarnationOf(node: string): number;
   /** Returns the verdicts that other nodes have published about a node. */
@@ -100,7 +100,7 @@ const weighMs = 1_000;
 /** All times are monotonic milliseconds. */
 export class FailureDetector {
   readonly #options: FailureDetectorOptions;
-  readonly #hearsay: Hearsay;
+  readonly #hearsay: GossipView;
   readonly #health: LocalHealth;
   #watchedNodes: ReadonlySet<string> = new Set();
   #watched = new Map<string, Watched>();
@@ -119,7 +119,11 @@ export class FailureDetector {
   #verdictsChanged = false;
   #published = '';
 
-  constructor(dependencies: { readonly hearsay: Hearsay }, options: FailureDetectorOptions, nowMs: number) {
+  constructor(
+    dependencies: { readonly hearsay: GossipView },
+    options: FailureDetectorOptions,
+    nowMs: number,
+  ) {
     const { self, peers, suspectPhi, failedPhi } = options;
     assert(suspectPhi <= failedPhi, 'suspectPhi must not exceed failedPhi');
     this.#options = options;
@@ -192,7 +196,7 @@ export class FailureDetector {
 
   /** Records a heartbeat response. `regular` is true for a periodic heartbeat. */
   answered(node: string, regular: boolean, nowMs: number): readonly DetectorAction[] {
-    this.#noticeStandstill(nowMs);
+    this.#detectStall(nowMs);
     const peer = this.#watched.get(node);
     if (peer !== undefined) {
       this.#follow(node, peer, peer.suspicion.answered(nowMs, regular, this.#health.factor(nowMs)), nowMs);
@@ -206,7 +210,7 @@ export class FailureDetector {
 
   /** Records that a channel to a peer was rejected or disconnected. */
   broke(node: string, channel: WatchedChannel, why: WhyBroken, nowMs: number): readonly DetectorAction[] {
-    this.#noticeStandstill(nowMs);
+    this.#detectStall(nowMs);
     const peer = this.#watched.get(node);
     if (peer !== undefined) {
       const { rejects } = peer.suspicion;
@@ -219,7 +223,7 @@ export class FailureDetector {
 
   /** Records the result of an indirect probe. */
   probeEnded(node: string, prober: string, reached: boolean, nowMs: number): readonly DetectorAction[] {
-    this.#noticeStandstill(nowMs);
+    this.#detectStall(nowMs);
     const peer = this.#watched.get(node);
     if (peer?.suspicion.awaits(prober) === true && nowMs >= this.#checkFromMs) {
       this.#probed[reached ? 'reached' : 'unreached']++;
@@ -246,7 +250,7 @@ export class FailureDetector {
   /** Reevaluates every peer based on how long it has been silent. */
   look(nowMs: number): readonly DetectorAction[] {
     const lateMs = nowMs - this.#lookedMs - this.#options.lookMs;
-    if (!this.#noticeStandstill(nowMs) && lateMs >= timerLateMs) this.#health.badSign(nowMs);
+    if (!this.#detectStall(nowMs) && lateMs >= timerLateMs) this.#health.badSign(nowMs);
     this.#lookedMs = nowMs;
     for (const [node, peer] of this.#watched) this.#check(node, peer, nowMs);
     if (nowMs - this.#weighedMs >= weighMs) {
@@ -254,7 +258,7 @@ export class FailureDetector {
       for (const [node, unwatched] of this.#unwatched) {
         if (unwatched.state !== 'up') this.#weigh(node, unwatched, nowMs);
       }
-      for (const [node, peer] of this.#watched) this.#accuseAgain(node, peer, nowMs);
+      for (const [node, peer] of this.#watched) this.#renewVerdict(node, peer, nowMs);
     }
     return this.#take();
   }
@@ -297,7 +301,7 @@ export class FailureDetector {
       // A prober that is down can't respond, but silence from a prober that is up suggests a local problem.
       if (this.state(prober) === 'up') this.#health.badSign(nowMs);
     }
-    const context: LookContext = {
+    const context: CheckContext = {
       retryBudget: this.#health.factor(nowMs),
       probers: () => this.#probersFor(node),
     };
@@ -343,9 +347,9 @@ export class FailureDetector {
    * Detects a local stall, after which received responses may still be unread. Restarts the silence measurements, and suspends
    * checks until peers have had time to respond to new heartbeats.
    */
-  #noticeStandstill(nowMs: number): boolean {
-    const { lookMs, standstillMs, acceptablePauseMs } = this.#options;
-    if (nowMs - this.#lookedMs <= lookMs + standstillMs) return false;
+  #detectStall(nowMs: number): boolean {
+    const { lookMs, stallMs, acceptablePauseMs } = this.#options;
+    if (nowMs - this.#lookedMs <= lookMs + stallMs) return false;
     this.#lookedMs = nowMs;
     this.#checkFromMs = nowMs + acceptablePauseMs;
     this.#health.badSign(nowMs);
@@ -379,7 +383,7 @@ export class FailureDetector {
   }
 
   /** Renews the verdict on a peer that has refuted it but is still silent, at most once per `suspicionMs`. */
-  #accuseAgain(node: string, peer: Watched, nowMs: number): void {
+  #renewVerdict(node: string, peer: Watched, nowMs: number): void {
     if (peer.suspicion.state === 'up' || nowMs - peer.accusedMs < this.#options.suspicionMs) return;
     const incarnation = this.#hearsay.incarnationOf(node);
     if (incarnation <= peer.accusedIncarnation) return;

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { PeerSilence } from './peer-silence.ts';
 
-const awaited = { isAwaited: true, stoodStill: false };
+const awaited = { isAwaited: true, hasStalled: false };
 
 test('probes a peer once at half the timeout, and reports it as silent at the timeout', () => {
   const silence = new PeerSilence(1_000);
@@ -17,7 +17,7 @@ test('probes a peer once at half the timeout, and reports it as silent at the ti
 test('ignores idle time but keeps the silence before it', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
-  silence.check(400, { isAwaited: false, stoodStill: false });
+  silence.check(400, { isAwaited: false, hasStalled: false });
   silence.sent(5_000);
   expect(silence.check(5_599, awaited).kind).toBe('probe');
   expect(silence.check(5_600, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
@@ -26,6 +26,6 @@ test('ignores idle time but keeps the silence before it', () => {
 test('ignores silence during a local stall', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
-  expect(silence.check(60_000, { isAwaited: true, stoodStill: true }).kind).toBe('patient');
+  expect(silence.check(60_000, { isAwaited: true, hasStalled: true }).kind).toBe('patient');
   expect(silence.check(60_499, awaited).kind).toBe('patient');
 });

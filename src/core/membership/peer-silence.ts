@@ -31,13 +31,13 @@ export class PeerSilence {
     this.#probed = false;
   }
 
-  /** `stoodStill` is true if this process stalled, in which case its sockets may hold unread responses. */
+  /** `hasStalled` is true if this process stalled, in which case its sockets may hold unread responses. */
   check(
     nowMs: number,
-    { isAwaited, stoodStill }: { readonly isAwaited: boolean; readonly stoodStill: boolean },
+    { isAwaited, hasStalled }: { readonly isAwaited: boolean; readonly hasStalled: boolean },
   ): SilenceVerdict {
     if (this.#sinceMs === undefined) return patient;
-    if (stoodStill) {
+    if (hasStalled) {
       this.#sinceMs = nowMs;
       return patient;
     }

@@ -48,7 +48,7 @@ export interface FoundState {
   readonly changedMs: number;
 }
 
-export interface LookContext {
+export interface CheckContext {
   /** The multiplier for pauses and timeouts, at least 1. */
   readonly retryBudget: number;
   /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
@@ -72,9 +72,9 @@ interface Probe {
 
 const nothing: SuspicionStep = { kind: 'nothing' };
 /** How long a recovery counts as recent. */
-const comebackMs = 60_000;
+const recoveryWindowMs = 60_000;
 /** The maximum number of consecutive responses that a failed peer needs to recover. */
-const responsesAskedMax = 5;
+const recoveryResponsesMax = 5;
 /** A silence of this many acceptable pauses is always too long, regardless of the peer's past jitter and of local health. */
 const pausesMax = 4;
 
@@ -154,8 +154,8 @@ export class PeerSuspicion {
     if (this.#state === 'up') return nothing;
     if (this.#state === 'suspect') return this.#change('up', 'it responded to a heartbeat', nowMs);
     this.#responsesInRow++;
-    this.#comebacks = this.#comebacks.filter((atMs) => nowMs - atMs < comebackMs);
-    const asked = Math.min(responsesAskedMax, 1 + this.#comebacks.length);
+    this.#comebacks = this.#comebacks.filter((atMs) => nowMs - atMs < recoveryWindowMs);
+    const asked = Math.min(recoveryResponsesMax, 1 + this.#comebacks.length);
     if (this.#responsesInRow < asked) {
       this.#reason = `it recovered ${this.#comebacks.length} times in the last minute, and has responded to ${this.#responsesInRow} of ${asked} heartbeats in a row`;
       return nothing;
@@ -218,7 +218,7 @@ export class PeerSuspicion {
   }
 
   /** Reevaluates the state based on the current silence. Must be called frequently. */
-  look(nowMs: number, context: LookContext): SuspicionStep {
+  look(nowMs: number, context: CheckContext): SuspicionStep {
     if (this.#state === 'failed') return nothing;
     const { suspectPhi, failedPhi, suspicionMs, acceptablePauseMs } = this.#options;
     const { retryBudget } = context;
@@ -254,7 +254,7 @@ export class PeerSuspicion {
     return this.#broken.data && this.#broken.control;
   }
 
-  #startProbe(nowMs: number, { probers, retryBudget }: LookContext): SuspicionStep {
+  #startProbe(nowMs: number, { probers, retryBudget }: CheckContext): SuspicionStep {
     const through = probers();
     const untilMs = nowMs + this.#options.probeTimeoutMs * retryBudget;
     const silent = new Set(through);

@@ -5,7 +5,7 @@
 
 import { expect, test } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
-import { formatIn, formatNews, formatToHold, formatToWrite } from './storage-format.ts';
+import { encodeFormatEntry, formatIn, formatToHold, formatToWrite } from './storage-format.ts';
 
 type Rule = 'held-by-all' | 'refuse-older' | 'adopt' | 'cut-older' | 'refuse-directory';
 
@@ -80,7 +80,7 @@ function run(seed: number, without: Rule | undefined): number | undefined {
     (at, other) => {
       const [a, b] = [members[at] as Member, members[other] as Member];
       if (a.reads === 0 || !links.has(linkOf(at, other))) return false;
-      a.heard[other] = formatNews(b.holds, b.generation);
+      a.heard[other] = encodeFormatEntry(b.holds, b.generation);
       return false;
     },
     (at) => {
@@ -153,8 +153,8 @@ test('a store keeps its format while any member is down or could be downgraded t
 });
 
 test('only the gossip entry of the current process counts', () => {
-  expect(formatIn(formatNews(2, 7), 7)).toBe(2);
-  expect(formatIn(formatNews(2, 6), 7)).toBe(1);
+  expect(formatIn(encodeFormatEntry(2, 7), 7)).toBe(2);
+  expect(formatIn(encodeFormatEntry(2, 6), 7)).toBe(1);
   expect(formatIn(undefined, 7)).toBe(1);
   expect(formatIn('two', 7)).toBe(1);
 });

@@ -38,7 +38,7 @@ export function targetFormat(
 }
 
 /** Encodes the gossip entry for a store's format. `written` is the newest format that this process may write. */
-export function formatNews(format: number, generation: number, written: number = firstFormat): string {
+export function encodeFormatEntry(format: number, generation: number, written: number = firstFormat): string {
   return written > firstFormat ? `${format} ${generation} ${written}` : `${format} ${generation}`;
 }
 

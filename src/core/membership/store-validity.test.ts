@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import { nodeId } from '../identity.ts';
-import { exclusionBy, judgesOf, mustDiscard } from './store-validity.ts';
+import { approversOf, exclusionBy, mustDiscard } from './store-validity.ts';
 
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 const store = { replicaId: 7, formerReplicaId: 6 };
@@ -36,5 +36,7 @@ test.each([
   ['an empty store under a new layout waits for the nodes of the old one', undefined, [n3], [n3]],
   ['a copied store waits for every node that shares a partition with it', {}, [n3], [n2]],
 ])('%s', (_name, former, layoutWitnesses, judges) => {
-  expect([...judgesOf({ former, layoutWitnesses }, { sharingNodes: new Set([n2]) }).judges]).toEqual(judges);
+  expect([...approversOf({ former, layoutWitnesses }, { sharingNodes: new Set([n2]) }).judges]).toEqual(
+    judges,
+  );
 });

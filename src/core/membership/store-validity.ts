@@ -44,7 +44,7 @@ export function mustDiscard(
 }
 
 /** The nodes that must accept a store before it serves any request, and the end of a log message that explains why. */
-export function judgesOf(
+export function approversOf(
   store: { readonly former: object | undefined; readonly layoutWitnesses: readonly NodeId[] },
   layout: { readonly sharingNodes: ReadonlySet<NodeId> },
 ): { readonly judges: ReadonlySet<NodeId>; readonly assessment: string } {

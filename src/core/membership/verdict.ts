@@ -23,7 +23,7 @@ export interface HeardVerdict extends Verdict {
 export const verdictsMax = 64;
 
 /** The number of `failed` verdicts needed to fail an unmonitored peer. A single monitor may itself be partitioned. */
-export const believedFrom = 2;
+export const failedVerdictsMin = 2;
 
 /** Returns the state of an unmonitored peer. Ignores verdicts about older incarnations and from nodes that aren't `credible`. */
 export function stateByVerdicts(
@@ -35,7 +35,7 @@ export function stateByVerdicts(
     (verdict) => verdict.incarnation >= incarnation && credible(verdict.by),
   );
   const failed = current.filter((verdict) => verdict.state === 'failed').map((verdict) => verdict.by);
-  if (failed.length >= believedFrom) return { state: 'failed', by: failed };
+  if (failed.length >= failedVerdictsMin) return { state: 'failed', by: failed };
   if (current.length > 0) return { state: 'suspect', by: current.map((verdict) => verdict.by) };
   return { state: 'up', by: [] };
 }

@@ -6,11 +6,11 @@ import { contextOf, type VersionedRecord } from '../causality/record.ts';
 import { contextBytesMax, contextLength } from '../causality/record-codec.ts';
 import { receiveRecord } from '../causality/request-memory.ts';
 import { replicaId } from '../identity.ts';
-import { CompleteHistory, type ToldStore } from './complete-history.ts';
+import { CompleteHistory, type ReportedStore } from './complete-history.ts';
 
 const graceMs = 1_000;
 const quiet = { keepsHints: false, lost: [] };
-const store = (replica: number, newestEpoch: number, keepsHints = false): ToldStore => ({
+const store = (replica: number, newestEpoch: number, keepsHints = false): ReportedStore => ({
   replica,
   newestEpoch,
   keepsHints,

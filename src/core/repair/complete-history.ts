@@ -17,7 +17,7 @@
 import { lastEpoch } from '../causality/closed-epochs.ts';
 
 /** The state of a store, as reported in an exchange. */
-export interface ToldStore {
+export interface ReportedStore {
   /** The replica ID in the store's dots. */
   readonly replica: number;
   /** The newest epoch that the store has opened, or 0 if it reports none. */
@@ -88,7 +88,7 @@ export class CompleteHistory {
   }
 
   /** Records a successful exchange with the peer. */
-  compared(peer: string, startedAtMs: number, store: ToldStore): void {
+  compared(peer: string, startedAtMs: number, store: ReportedStore): void {
     this.isStoreOf(peer, store.replica, store.newestEpoch);
     const wait = this.#wait;
     if (wait === undefined || startedAtMs <= wait.sinceMs) return;

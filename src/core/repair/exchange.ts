@@ -151,11 +151,11 @@ function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {
 }
 
 /** Whether nodes are gaining partitions. In the cleanup phase, the new replicas already have the history of their partitions. */
-export function isHandingOver({ change }: Pick<ClusterMap, 'change'>): boolean {
+export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean {
   return change?.step === 'copy' || change?.step === 'both';
 }
 
 /** Whether an exchange must give a node this node's Paxos promises, because that node may vote in its place or alongside it. */
 export function needsPromises(map: Pick<ClusterMap, 'voters' | 'change'>, node: NodeId): boolean {
-  return map.voters !== undefined && (isAwaitingVote(map, node) || isHandingOver(map));
+  return map.voters !== undefined && (isAwaitingVote(map, node) || isTransferring(map));
 }

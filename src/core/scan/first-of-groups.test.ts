@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../bytes.ts';
 import { groupedRecordKeyOf, recordKeyOf, splitRecordKey } from '../layout/record-key.ts';
-import { endOfGroup, firstOfGroups, groupsOf, isInRange, isOfGroup, rangeBehind } from './key-range.ts';
+import { endOfGroup, firstOfGroups, groupsOf, isInRange, isWithinKeyGroup, rangeAfter } from './key-range.ts';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 2 });
 
@@ -33,7 +33,7 @@ test('finds every group with a live key exactly once, for any page size', () => 
           );
           found.push(...part.found.map(({ recordKey }) => nameOf(recordKey)));
           if (part.through === undefined) break;
-          range = rangeBehind(range, part.through);
+          range = rangeAfter(range, part.through);
         }
         const live = all.filter(({ isLive }) => isLive).map(({ recordKey }) => nameOf(recordKey));
         expect(found).toEqual([...new Set(live)]);
@@ -44,7 +44,7 @@ test('finds every group with a live key exactly once, for any page size', () => 
 
 test('the range of groups excludes ungrouped keys, and the end of a group belongs to that group', () => {
   const range = groupsOf('shop');
-  expect(isOfGroup(range)).toBe(false);
+  expect(isWithinKeyGroup(range)).toBe(false);
   expect(isInRange(range, recordKeyOf('shop', new Uint8Array(1_024).fill(0xff)))).toBe(false);
   expect(isInRange(range, groupedRecordKeyOf('shop', Uint8Array.of(0), new Uint8Array()))).toBe(true);
   const end = endOfGroup(groupedRecordKeyOf('shop', Uint8Array.of(7), Uint8Array.of(1)));

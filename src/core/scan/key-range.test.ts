@@ -2,7 +2,14 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../bytes.ts';
 import { groupedRecordKeyOf, recordKeyOf } from '../layout/record-key.ts';
-import { allKeys, isInRange, isOfGroup, rangeBehind, rangeThrough, recordRangeOf } from './key-range.ts';
+import {
+  allKeys,
+  isInRange,
+  isWithinKeyGroup,
+  rangeAfter,
+  rangeThrough,
+  recordRangeOf,
+} from './key-range.ts';
 
 /** A small alphabet that includes 0xff, so that prefixes and bounds often match keys. */
 const bytes = fc
@@ -38,7 +45,7 @@ test('a record key splits its range in two', () => {
       const range = recordRangeOf('b', allKeys);
       const [middle, recordKey] = [recordKeyOf('b', at), recordKeyOf('b', key)];
       const isBehind = compareBytes(key, at) > 0;
-      expect(isInRange(rangeBehind(range, middle), recordKey)).toBe(isBehind);
+      expect(isInRange(rangeAfter(range, middle), recordKey)).toBe(isBehind);
       expect(isInRange(rangeThrough(range, middle), recordKey)).toBe(!isBehind);
     }),
   );
@@ -53,7 +60,7 @@ test('a group range covers only that group, and an unbounded range covers the wh
       const isSame = compareBytes(group, other) === 0;
       expect(isInRange(range, groupedRecordKeyOf('b', other, key))).toBe(isMeant && isSame);
       expect(isInRange(range, recordKeyOf('b', key))).toBe(false);
-      expect([range, recordRangeOf('b', allKeys)].map(isOfGroup)).toEqual([true, false]);
+      expect([range, recordRangeOf('b', allKeys)].map(isWithinKeyGroup)).toEqual([true, false]);
       expect(isInRange(recordRangeOf('b', allKeys), groupedRecordKeyOf('b', group, key))).toBe(true);
       const without = recordRangeOf('b', { ...allKeys, group: new Uint8Array(0) });
       expect(isInRange(without, groupedRecordKeyOf('b', group, key))).toBe(false);

@@ -36,7 +36,7 @@ export function recordRangeOf(bucket: string, { group, prefix, start, end }: Key
       ? recordKeyOf(bucket, key)
       : groupedRecordKeyOf(bucket, group, key);
   const first = recordKey(prefix);
-  const behind = behindPrefix(first);
+  const behind = prefixEnd(first);
   const from = recordKey(start);
   const to = end.length === 0 ? behind : recordKey(end);
   return {
@@ -46,13 +46,13 @@ export function recordRangeOf(bucket: string, { group, prefix, start, end }: Key
 }
 
 /** Returns true if the range is within one key group, and therefore within the partition of `from`. */
-export function isOfGroup({ from }: RecordRange): boolean {
+export function isWithinKeyGroup({ from }: RecordRange): boolean {
   return placingPart(from) !== from;
 }
 
 /** Returns the progress, from 0 to 1, at the start of this partition. A key group is in one partition, so it stays at 0. */
 export function fractionDone(range: RecordRange, partition: PartitionId, partitions: number): number {
-  return isOfGroup(range) ? 0 : partition / partitions;
+  return isWithinKeyGroup(range) ? 0 : partition / partitions;
 }
 
 export function isInRange({ from, to }: RecordRange, recordKey: Uint8Array): boolean {
@@ -69,7 +69,7 @@ function descending(a: Uint8Array, b: Uint8Array): number {
 }
 
 /** Returns the rest of a range after a record key, in scan order. */
-export function rangeBehind(range: RecordRange, recordKey: Uint8Array): RecordRange {
+export function rangeAfter(range: RecordRange, recordKey: Uint8Array): RecordRange {
   const { from, to } = range;
   if (range.reverse === true) return { ...range, to: compareBytes(recordKey, to) < 0 ? recordKey : to };
   const next = nextRecordKey(recordKey);
@@ -87,7 +87,7 @@ export function lastOfThrough({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to.subarray(0, -1);
 }
 
-/** Returns a record key for which `rangeBehind` is empty. */
+/** Returns a record key for which `rangeAfter` is empty. */
 export function endOfRange({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to;
 }
@@ -100,7 +100,7 @@ function nextRecordKey(recordKey: Uint8Array): Uint8Array {
 }
 
 /** Returns the exclusive upper bound of a prefix. It always exists, because the byte after the bucket name is below 255. */
-function behindPrefix(recordKey: Uint8Array): Uint8Array {
+function prefixEnd(recordKey: Uint8Array): Uint8Array {
   let length = recordKey.length;
   while (recordKey[length - 1] === 0xff) length--;
   const behind = recordKey.slice(0, length);

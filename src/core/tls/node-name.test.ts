@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { callerOf } from './caller.ts';
-import { impostorProblem } from './node-name.ts';
+import { nodeNameProblem } from './node-name.ts';
 
 const own = 'kindred://{cluster}/node/{id}';
 
@@ -21,14 +21,14 @@ test.each([
   // A name with a comma is one name.
   ['DNS:"x, URI:kindred://shop/node/n1"', own, 'n1', false],
 ])('%s for %s and %s: %s', (names, template, id, accepted) => {
-  const problem = impostorProblem(callerOf('', names), id, { template, cluster: 'shop' });
+  const problem = nodeNameProblem(callerOf('', names), id, { template, cluster: 'shop' });
   expect(problem === undefined).toBe(accepted);
 });
 
 test('a joining node accepts any cluster name from its CA', () => {
   const names = { template: own, cluster: undefined };
-  expect(impostorProblem(callerOf('', 'URI:kindred://shop/node/n1'), undefined, names)).toBeUndefined();
-  expect(impostorProblem(callerOf('', 'URI:kindred://shop/client/n1'), undefined, names)).toMatch(
+  expect(nodeNameProblem(callerOf('', 'URI:kindred://shop/node/n1'), undefined, names)).toBeUndefined();
+  expect(nodeNameProblem(callerOf('', 'URI:kindred://shop/client/n1'), undefined, names)).toMatch(
     /client "n1"/,
   );
 });

@@ -13,7 +13,7 @@ const idPattern = '[a-z0-9-]+';
 /**
  * Returns the reason that the certificate can't belong to node `id` (or to any node, if `id` is undefined), or undefined if it can.
  */
-export function impostorProblem(
+export function nodeNameProblem(
   { names, bearer }: Pick<Caller, 'names' | 'bearer'>,
   id: string | undefined,
   { template, cluster }: NodeNameOptions,

@@ -15,7 +15,7 @@ const changes: fc.Arbitrary<readonly Change[]> = fc.array(
 
 function shownBehind(log: ChangeLog, position: number, max: number): (Change & { position: number })[] {
   const shown: (Change & { position: number })[] = [];
-  log.readBehind(position, max, (partition: PartitionId, key, at) =>
+  log.readAfter(position, max, (partition: PartitionId, key, at) =>
     shown.push({ partition, key: key.slice(), position: at }),
   );
   return shown;

@@ -83,7 +83,7 @@ export class ChangeLog {
   }
 
   /** Visits up to `changesMax` changes after `position`, which the log must still cover. Returns the position of the last one. */
-  readBehind(position: number, changesMax: number, show: ShowChange): number {
+  readAfter(position: number, changesMax: number, show: ShowChange): number {
     assert(this.reachesBackTo(position), 'the log covers the read position');
     const last = Math.min(this.#end, position + changesMax);
     let next = position + 1;

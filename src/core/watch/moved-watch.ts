@@ -21,9 +21,9 @@ export interface WatchedReplicas {
 export function moveWatch(
   point: ResumePoint,
   { partitions, replicasOf, self }: WatchedReplicas,
-  canGoOn: (place: LogPlace) => boolean,
+  canResume: (place: LogPlace) => boolean,
 ): Pick<ResumePoint, 'places' | 'others' | 'ahead'> | undefined {
-  const left = point.places.filter((place) => !canGoOn(place));
+  const left = point.places.filter((place) => !canResume(place));
   if (left.length === 0) return point;
   const plan = planOf(
     point.places.map(({ node }) => node),
@@ -43,7 +43,7 @@ export function moveWatch(
     const taker = [...next.keys()].find((node) => replicas.includes(node));
     const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
-      .filter((place) => !isLeft(place) && canGoOn(place));
+      .filter((place) => !isLeft(place) && canResume(place));
     const place = candidates.find(({ node }) => node === (taker ?? self)) ?? candidates[0];
     if (place === undefined || (taker !== undefined && place.node !== taker)) return undefined;
     const known = next.get(place.node);
@@ -69,7 +69,7 @@ function aheadOf(
 }
 
 /** The log positions that a followed replica reports for the other replicas of its partitions. */
-export interface ToldPlaces {
+export interface ReportedPlaces {
   readonly others: readonly LogPlace[];
 }
 
@@ -78,7 +78,7 @@ export interface ToldPlaces {
  * it must report a position, and the earliest wins. `sharing` maps each node to the list indexes of those followed replicas.
  */
 export function placesOfOthers(
-  followed: readonly ToldPlaces[],
+  followed: readonly ReportedPlaces[],
   sharing: ReadonlyMap<NodeId, readonly number[]>,
 ): readonly LogPlace[] {
   const places: LogPlace[] = [];

@@ -8,7 +8,7 @@ import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rightsOf } from '../caller-access.ts';
-import type { ShownHeaders } from '../incoming-call.ts';
+import type { PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { DuplexCall, DuplexListener } from '../service.ts';
 import { grpcStatusOf } from '../status.ts';
@@ -61,7 +61,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     return callerAt(this.#incoming.connection);
   }
 
-  get shown(): ShownHeaders {
+  get shown(): PresentedCredentials {
     return this.#incoming.shown;
   }
 

@@ -8,7 +8,7 @@ import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
-import type { ShownHeaders } from '../incoming-call.ts';
+import type { PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { StreamingCall } from '../service.ts';
 import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
@@ -121,7 +121,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     return callerAt(this.#incoming.connection);
   }
 
-  get shown(): ShownHeaders {
+  get shown(): PresentedCredentials {
     return this.#incoming.shown;
   }
 

@@ -18,9 +18,9 @@ import {
   type CallRoutes,
   type CallStream,
   type IncomingUnaryCall,
+  type PresentedCredentials,
   previousAttemptsHeader,
   type RejectUnread,
-  type ShownHeaders,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
 
@@ -50,7 +50,7 @@ interface UnaryPlan {
   readonly timeoutMs: number;
   readonly headerBytes: number;
   readonly isRetry: boolean;
-  readonly shown: ShownHeaders;
+  readonly shown: PresentedCredentials;
 }
 
 /** Returns undefined if the request is not a plain call. */
@@ -139,7 +139,7 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     return this.#session;
   }
 
-  get shown(): ShownHeaders {
+  get shown(): PresentedCredentials {
     return this.#plan.shown;
   }
 

@@ -45,12 +45,12 @@ export class UnreadResponses {
     this.#isScheduled = true;
     this.#env.timers.after(checkMs, () => {
       this.#isScheduled = false;
-      this.#giveUpStalled();
+      this.#resetStalled();
     });
   }
 
   /** Resets calls whose clients have read nothing for the maximum call duration. */
-  #giveUpStalled(): void {
+  #resetStalled(): void {
     if (!this.#admission.tight) return;
     const beforeMs = this.#env.clock.monotonicMs() - this.#callMsMax;
     for (const { sinceMs, stream } of this.#responses) {

@@ -4,15 +4,15 @@ import {
   type IncomingCall,
   type IncomingUnaryCall,
   nobody,
+  type PresentedCredentials,
   previousAttemptsHeader,
-  type ShownHeaders,
 } from '../incoming-call.ts';
 
 type AnyServerCall = Pick<ServerUnaryCall<Buffer, unknown>, 'metadata' | 'getDeadline'>;
 
 export class GrpcJsCall implements IncomingCall {
   readonly #call: AnyServerCall;
-  #shown: ShownHeaders | undefined;
+  #shown: PresentedCredentials | undefined;
 
   get connection(): object {
     return streamOf(this.#call).session ?? nobody;
@@ -22,7 +22,7 @@ export class GrpcJsCall implements IncomingCall {
     this.#call = call;
   }
 
-  get shown(): ShownHeaders {
+  get shown(): PresentedCredentials {
     this.#shown ??= { authorization: this.#call.metadata.get('authorization')[0]?.toString() };
     return this.#shown;
   }

@@ -3,7 +3,7 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { status } from '@grpc/grpc-js';
 import { previousAttemptsHeader, type RejectUnread } from '../incoming-call.ts';
-import { detailsTrailer, neverRepeat, pushbackTrailer } from '../status.ts';
+import { detailsTrailer, neverRetry, pushbackTrailer } from '../status.ts';
 import { hasReceivedRequest } from './grpc-js-call.ts';
 
 /** The `grpc-timeout` pattern that grpc-js parses. */
@@ -39,7 +39,7 @@ export function completeStatus(
 ): OutgoingHttpHeaders {
   const code = Number(response['grpc-status'] ?? status.OK);
   if (code === status.OK || response[detailsTrailer] !== undefined) return response;
-  if (!rejections.has(code)) return { [pushbackTrailer]: neverRepeat, ...response };
+  if (!rejections.has(code)) return { [pushbackTrailer]: neverRetry, ...response };
   const rejected = rejectUnread({
     path: request[':path'] ?? '',
     isRetry: Number(request[previousAttemptsHeader]) > 0,

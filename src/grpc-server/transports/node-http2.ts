@@ -25,9 +25,9 @@ import {
   type CallRoutes,
   type IncomingUnaryCall,
   nobody,
+  type PresentedCredentials,
   previousAttemptsHeader,
   type RejectUnread,
-  type ShownHeaders,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
@@ -160,7 +160,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
   readonly #take: TakeUnaryCall;
   readonly #rejectUnread: RejectUnread;
   #responded = false;
-  #shown: ShownHeaders | undefined;
+  #shown: PresentedCredentials | undefined;
 
   constructor(
     stream: ServerHttp2Stream,
@@ -201,7 +201,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
     return this.stream.session ?? nobody;
   }
 
-  get shown(): ShownHeaders {
+  get shown(): PresentedCredentials {
     this.#shown ??= { authorization: this.#headers.authorization };
     return this.#shown;
   }

@@ -93,7 +93,7 @@ export class NodeGossip {
       },
       { ...this.#partners(), intervalMs: gossip.intervalMs },
     );
-    this.#tellAboutSelf(hello().softwareVersion);
+    this.#publishOwnEntries(hello().softwareVersion);
   }
 
   accept(stream: FrameStream): void {
@@ -101,7 +101,7 @@ export class NodeGossip {
   }
 
   start(): void {
-    this.#tellFacts();
+    this.#publishFacts();
     this.#gossip.start();
   }
 
@@ -160,7 +160,7 @@ export class NodeGossip {
     };
   }
 
-  #tellAboutSelf(softwareVersion: string): void {
+  #publishOwnEntries(softwareVersion: string): void {
     const { self } = this.#deps.layout;
     this.state.set(addressEntry, encodeAddress(self));
     this.state.set('zone', self.zone);
@@ -169,13 +169,13 @@ export class NodeGossip {
   }
 
   /** Publishes the facts now and then periodically. */
-  #tellFacts(): void {
+  #publishFacts(): void {
     const { env, facts, layout } = this.#deps;
     for (const [key, value] of Object.entries(facts?.() ?? {})) this.state.set(key, value);
     const { least, forEachMember } = factsEveryMs;
     this.#timer = env.timers.after(Math.max(least, forEachMember * layout.members.length), () => {
       this.verdicts.refresh();
-      this.#tellFacts();
+      this.#publishFacts();
     });
   }
 }

@@ -67,7 +67,7 @@ const waitingMax = 256;
 /** The number of pending heartbeats to track, about 30 s at the default interval. Older responses are too stale to use. */
 const outstandingMax = 64;
 /** A heartbeat timer that fires this late means that this process stalled. */
-const standstillMs = 1_000;
+const stallMs = 1_000;
 
 interface Request {
   readonly hello?: Hello;
@@ -258,7 +258,7 @@ export class Heartbeat {
     this.#timer = env.timers.every(this.#options.intervalMs, () => {
       const nowMs = env.clock.monotonicMs();
       // This process stalled and its sockets may hold unread responses, so the silence says nothing about the peer.
-      if (nowMs - lastMs > this.#options.intervalMs + standstillMs) this.#respondedMs = nowMs;
+      if (nowMs - lastMs > this.#options.intervalMs + stallMs) this.#respondedMs = nowMs;
       lastMs = nowMs;
       const silentMs = nowMs - this.#respondedMs;
       const message = `no heartbeat response from ${this.#dialer.address} for ${Math.round(silentMs)} ms`;

@@ -99,7 +99,7 @@ export class Heartbeats {
   follow(): void {
     const { layout, detector } = this.#deps;
     for (const [node, { member, heartbeat }] of [...this.#listening]) {
-      if (detector.watched.has(node) && isWhereItWas(member, layout)) continue;
+      if (detector.watched.has(node) && hasSameAddress(member, layout)) continue;
       this.#listening.delete(node);
       heartbeat.close();
     }
@@ -196,7 +196,7 @@ export class Heartbeats {
 }
 
 /** Returns true if the node is still a member and has the same address. */
-export function isWhereItWas({ id, host, peerPort }: MemberConfig, layout: ClusterLayout): boolean {
+export function hasSameAddress({ id, host, peerPort }: MemberConfig, layout: ClusterLayout): boolean {
   if (!layout.isMember(id)) return false;
   const now = layout.member(id);
   return now.host === host && now.peerPort === peerPort;

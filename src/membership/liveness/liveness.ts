@@ -94,7 +94,7 @@ export interface AccrualLivenessOptions {
   /** How often peers are checked for silence. Default 100 ms. */
   readonly lookMs?: number;
   /** A check that runs this late means that the event loop stalled. Default 1 s. */
-  readonly standstillMs?: number;
+  readonly stallMs?: number;
 }
 
 interface Measured {
@@ -130,7 +130,7 @@ export class AccrualLiveness implements Liveness {
         suspicionMs: 5_000,
         watchedMax: 32,
         lookMs: this.#lookMs,
-        standstillMs: 1_000,
+        stallMs: 1_000,
         ...options,
       },
       this.#nowMs,

@@ -43,7 +43,7 @@ export function wireCoordinator(
       metrics,
       siblingAlarm,
       repairThrottle: background.throttle('urgent'),
-      giveUpCorrupt: (recordKey) => tombstones.giveUpCorrupt(records.place(recordKey)),
+      discardCorrupt: (recordKey) => tombstones.discardCorrupt(records.place(recordKey)),
     },
     { ...config.reads, repairsMax },
   );

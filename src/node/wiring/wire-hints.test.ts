@@ -6,7 +6,8 @@ import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import type { CallBody, CallOutcome } from '../../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../../peer-link/call-outcome.ts';
+import type { CallBody } from '../../peer-link/peer-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
 import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { createFoundation } from '../foundation.ts';

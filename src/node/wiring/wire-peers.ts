@@ -2,7 +2,7 @@
 
 import type { Config } from '../../config/config.ts';
 import { nodeId } from '../../core/identity.ts';
-import { judgesOf } from '../../core/membership/store-validity.ts';
+import { approversOf } from '../../core/membership/store-validity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { FormatAgreement } from '../../membership/format-agreement.ts';
 import { roundedFact } from '../../membership/gossip/node-gossip.ts';
@@ -54,7 +54,7 @@ export function wirePeers(
         learnFrom: onNewerMap,
         onValidStore: (peer) => formats.greeted(peer),
       }),
-      ...judgesOf(identity, layout),
+      ...approversOf(identity, layout),
       arrivedMs: () => background.arrivedMs,
       storedMark: () => identity.storedMark,
       onMismatch: (caller) => void followMissedMap(foundation, store, caller, onNewerMap),

@@ -75,14 +75,8 @@ export async function wireReplica(
     },
     isWalked: (partition) => trees.isWalked(partition),
   };
-  const requests = new RequestMemory(
-    { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
-    { entriesMax: 100_000, windowMs: 600_000 },
-  );
   const closing = wireEpochClosing(foundation, store, config, overrides);
-  const writable = (): number => store.identity.writtenFormat;
-  const dataTypes = new FormatOnDemand({ env, format: dataTypesFormat, writable });
-  const groups = new FormatOnDemand({ env, format: groupsFormat, writable });
+  const { dataTypes, groups } = onDemandFormats(foundation, store);
   const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
   const replica = new Replica(
     {
@@ -91,7 +85,7 @@ export async function wireReplica(
       cache: recordCache,
       identity,
       clock,
-      requests,
+      requests: requestMemory(foundation),
       closeEpochs: (record) => closing.close(record),
       hasStates: () => dataTypes.isOpen,
       isFull: (bucket) => storedBytes.isFull(bucket),
@@ -130,14 +124,14 @@ export async function wireReplica(
     gc.layoutChanged(map, before);
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);
-    closing.beginAnew();
+    closing.resetHistory();
     storedBytes.layoutChanged();
   });
   store.records.onCorrupt((recordKey) => {
     // The tree no longer counts the corrupt record, so the cached copy must not replace it.
     recordCache.delete(nameOf(recordKey));
     trees.damaged(recordKey);
-    closing.beginAnew();
+    closing.resetHistory();
   });
   const acceptor = new LinearizableRecords({
     pending: replica.pending,
@@ -173,4 +167,18 @@ export async function wireReplica(
     groups,
     followers,
   };
+}
+
+function requestMemory({ env }: Foundation): RequestMemory {
+  return new RequestMemory(
+    { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
+    { entriesMax: 100_000, windowMs: 600_000 },
+  );
+}
+
+function onDemandFormats({ env }: Foundation, store: DataStore): Pick<ReplicaParts, 'dataTypes' | 'groups'> {
+  const writable = (): number => store.identity.writtenFormat;
+  const dataTypes = new FormatOnDemand({ env, format: dataTypesFormat, writable });
+  const groups = new FormatOnDemand({ env, format: groupsFormat, writable });
+  return { dataTypes, groups };
 }

@@ -23,7 +23,7 @@ export interface TombstoneTracking extends Pick<TombstonePolicy, 'isHintOutdated
 export interface Tombstones {
   readonly collection: TombstoneCollection<PlacedKey>;
   /** Reports a corrupt record that no other replica has: see `LostRecords`. */
-  readonly giveUpCorrupt: (place: PlacedKey) => void;
+  readonly discardCorrupt: (place: PlacedKey) => void;
 }
 
 /** Loads the exchange log. Rejects with EngineError. */
@@ -60,6 +60,6 @@ export function wireTombstones(
   const state = { index: store.tombstones, policy: gc.policy, exchanges: gc.exchanges };
   return {
     collection: new TombstoneCollection<PlacedKey>({ ...deps, ...state }, graceMs),
-    giveUpCorrupt: (place) => void gc.lostRecords.lost(place).catch(onError),
+    discardCorrupt: (place) => void gc.lostRecords.lost(place).catch(onError),
   };
 }

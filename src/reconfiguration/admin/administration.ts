@@ -21,7 +21,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {
-  plan(wish: ChangeWish): Promise<ChangePlan | Rejection>;
+  plan(wish: ChangeSpec): Promise<ChangePlan | Rejection>;
   /** Takes a `ChangePlan.id` and resolves with the first map of the change. */
   apply(planId: string): Promise<DecidedMap | Rejection>;
   /**
@@ -30,7 +30,7 @@ export interface Administration {
    */
   abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Rejection>;
   /** Every member that is not lost must be up. */
-  recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection>;
+  recover(wish: RecoveryRequest): Promise<RecoveredCluster | Rejection>;
   status(): Promise<ClusterStatus>;
   /** `bucket` must have all defaults filled in. */
   createBucket(bucket: Bucket): Promise<DecidedMap | Rejection>;
@@ -50,7 +50,7 @@ export interface Administration {
 }
 
 /** A batch of changes, combined so that data moves only once. New nodes supply their own zones and addresses. */
-export interface ChangeWish {
+export interface ChangeSpec {
   /** Nodes from `ClusterStatus.waiting`. */
   readonly add?: readonly NodeId[];
   readonly remove?: readonly NodeId[];
@@ -78,7 +78,7 @@ export interface DecidedMap {
   readonly map: ClusterMap;
 }
 
-export interface RecoveryWish {
+export interface RecoveryRequest {
   /** Members that are permanently down. Data that only they held is lost. Empty if the voters lost only their disks. */
   readonly lost?: readonly NodeId[];
   /** The cluster ID, as a confirmation, because data on the lost nodes can't be brought back afterward. */

@@ -27,12 +27,12 @@ import { type AskMember, MemberReports } from '../member-calls.ts';
 import {
   type Administration,
   type ChangePlan,
-  type ChangeWish,
+  type ChangeSpec,
   type ClusterStatus,
   type DecidedMap,
   type MemberStatus,
   type RecoveredCluster,
-  type RecoveryWish,
+  type RecoveryRequest,
   type Rejection,
   rejected,
 } from './administration.ts';
@@ -67,7 +67,7 @@ export class ClusterAdministration implements Administration {
     this.#observer = new ChangeObserver(layout, env.clock);
   }
 
-  async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {
+  async plan(wish: ChangeSpec): Promise<ChangePlan | Rejection> {
     const { layout, plans } = this.#deps;
     const { map } = layout;
     const request = this.#requestOf(wish);
@@ -80,7 +80,7 @@ export class ClusterAdministration implements Administration {
   }
 
   /** Warns about departing nodes that are down. The change will wait for them to transfer their data. */
-  #awayNotes({ remove = [], replace = [], lost = [] }: ChangeWish): readonly string[] {
+  #awayNotes({ remove = [], replace = [], lost = [] }: ChangeSpec): readonly string[] {
     const { layout, handshakeOf } = this.#deps;
     const leaving = [...remove, ...replace.map(([node]) => node)];
     return leaving
@@ -136,7 +136,7 @@ export class ClusterAdministration implements Administration {
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
   }
 
-  recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection> {
+  recover(wish: RecoveryRequest): Promise<RecoveredCluster | Rejection> {
     return recoverCluster(this.#deps, wish);
   }
 
@@ -272,7 +272,7 @@ export class ClusterAdministration implements Administration {
   }
 
   /** Completes the request with the addresses, zones and weights that the new nodes reported. */
-  #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Rejection {
+  #requestOf({ add = [], replace = [], ...rest }: ChangeSpec): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
     if (missing !== undefined) {
@@ -283,7 +283,7 @@ export class ClusterAdministration implements Administration {
         return rejected('request', `${missing} has already replaced ${done[0]}; there is nothing to do`);
       const reason = isMember
         ? `${missing} is already a member; start the new node with another ID`
-        : `${missing} is not waiting to be added${whoWaits([...waiting.keys()])}; start it with --join and the address of a member`;
+        : `${missing} is not waiting to be added${waitingNodesText([...waiting.keys()])}; start it with --join and the address of a member`;
       return rejected('request', reason);
     }
     const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
@@ -313,6 +313,6 @@ function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight }: Ma
   return { id, host, clientPort, peerPort, httpPort, zone, weight };
 }
 
-function whoWaits(nodes: readonly NodeId[]): string {
+function waitingNodesText(nodes: readonly NodeId[]): string {
   return nodes.length === 0 ? '' : ` (${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'})`;
 }

@@ -10,7 +10,7 @@ import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
-import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } from './administration.ts';
+import { type RecoveredCluster, type RecoveryRequest, type Rejection, rejected } from './administration.ts';
 
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
@@ -29,7 +29,7 @@ const knownSinceFormat = 4;
 
 export async function recoverCluster(
   deps: RecoveryDependencies,
-  { lost = [], confirm }: RecoveryWish,
+  { lost = [], confirm }: RecoveryRequest,
 ): Promise<RecoveredCluster | Rejection> {
   const { layout, next } = deps;
   const { clusterId } = layout.map;
@@ -38,9 +38,9 @@ export async function recoverCluster(
       'request',
       `this cluster is ${clusterId}; to confirm the recovery, add --confirm ${clusterId}`,
     );
-  const problem = await levelSurvivors(deps, lost);
+  const problem = await syncSurvivors(deps, lost);
   if (problem !== undefined) return problem;
-  const forgetful = forgetfulVoters(deps, layout.map, lost);
+  const forgetful = votersWithNewStores(deps, layout.map, lost);
   const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
   const outcome = await next.decide(draft, lost);
   // An earlier attempt, or another operator's, may have succeeded instead.
@@ -65,7 +65,7 @@ export function lastStoresOf(
 }
 
 /** Brings all survivors to the newest map that any of them has. Returns a rejection if the recovery can't proceed. */
-async function levelSurvivors(
+async function syncSurvivors(
   deps: RecoveryDependencies,
   lost: readonly NodeId[],
 ): Promise<Rejection | undefined> {
@@ -75,7 +75,7 @@ async function levelSurvivors(
     const problem = lostProblem(deps, map, lost);
     if (problem !== undefined) return problem;
     // Recovery is also needed if most replicas of some linearizable keys have lost their stores.
-    const isForgotten = forgetfulVoters(deps, map, lost).length > 1;
+    const isForgotten = votersWithNewStores(deps, map, lost).length > 1;
     if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
@@ -153,7 +153,7 @@ function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: rea
 }
 
 /** Returns the survivors that no longer have their voting store for linearizable keys. */
-function forgetfulVoters(
+function votersWithNewStores(
   { storeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,
   lost: readonly NodeId[],

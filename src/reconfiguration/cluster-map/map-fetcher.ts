@@ -3,7 +3,7 @@
 import { softwareVersion } from '../../config/software-version.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
-import { isOfLostPart } from '../../core/cluster-map/recovered-map.ts';
+import { isFromOtherSideOfSplit } from '../../core/cluster-map/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { mayAdoptMap } from '../../core/membership/stranger-map.ts';
 import type { Env } from '../../env/env.ts';
@@ -62,7 +62,7 @@ export class MapFetcher {
     const learning = fetch()
       .then(async (map) => {
         if (map === undefined || map.number <= layout.map.number) return;
-        if (!isOfLostPart(map, layout.map, identity.replicaId)) await keeper.take(map);
+        if (!isFromOtherSideOfSplit(map, layout.map, identity.replicaId)) await keeper.take(map);
       })
       .catch(onError)
       .finally(() => this.#fetches.delete(source));

@@ -92,7 +92,7 @@ export class MapKeeper {
         if (objection !== undefined) return replicaError(ReplicaError_Kind.KIND_INVALID, objection);
         if (proposed?.number === this.#newest.number + 1) void this.#prepareEarly(proposed);
         const vote = await this.voter.vote(call);
-        this.#tellFormat();
+        this.#announceFormat();
         return { $case: 'mapVote', value: vote };
       },
     };
@@ -121,10 +121,10 @@ export class MapKeeper {
     await dropObsolete(map);
     await identity.saveClusterMap(encodeMap(map), formatOfMap(map));
     layout.adopt(map);
-    this.#tellFormat();
+    this.#announceFormat();
   }
 
-  #tellFormat(): void {
+  #announceFormat(): void {
     const { format } = this.#deps.identity;
     if (format === this.#format) return;
     this.#format = format;

@@ -103,7 +103,7 @@ export class NextMap {
   }
 
   /** True if the voters should change, because one has lost its store or more candidates have become available. */
-  get needsDeciders(): boolean {
+  get needsNewMapVoters(): boolean {
     const { map } = this.#deps.layout;
     const isReplaced = ({ node, store }: VoterEntry): boolean =>
       (this.#deps.storeOf(node) ?? store) !== store;

@@ -15,8 +15,8 @@ export class JoinError extends Error {
 }
 
 /** Thrown if the node is stopped while it is waiting. */
-export class JoinGivenUp extends Error {
-  override readonly name = 'JoinGivenUp';
+export class JoinAbortedError extends Error {
+  override readonly name = 'JoinAbortedError';
 }
 
 export interface PeerAddress {
@@ -42,7 +42,7 @@ export interface WaitToJoinOptions {
 
 const redialMs = 1_000;
 
-/** Resolves with a map that includes this node. Rejects with JoinError, or with JoinGivenUp when `givenUp` resolves. */
+/** Resolves with a map that includes this node. Rejects with JoinError, or with JoinAbortedError when `givenUp` resolves. */
 export async function waitToJoin(
   dependencies: { readonly env: Env; readonly network: Network },
   options: WaitToJoinOptions,
@@ -51,7 +51,7 @@ export async function waitToJoin(
   const waiting = new WaitToJoin(dependencies, options);
   try {
     const gone = givenUp.then(() => {
-      throw new JoinGivenUp('the node was stopped while waiting to be added');
+      throw new JoinAbortedError('the node was stopped while waiting to be added');
     });
     return await Promise.race([waiting.map, gone]);
   } finally {

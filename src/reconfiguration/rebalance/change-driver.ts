@@ -50,7 +50,7 @@ export class ChangeDriver implements BackgroundService {
   start(): void {
     this.#tasks.after(lookMs * (1 + this.#deps.env.random.fraction() / 2), async (signal) => {
       try {
-        await this.#lookIfDue();
+        await this.#pollIfDue();
         if (!signal.aborted) await this.#addresses.record();
       } finally {
         this.start();
@@ -63,7 +63,7 @@ export class ChangeDriver implements BackgroundService {
     void this.#tasks.stop();
   }
 
-  async #lookIfDue(): Promise<void> {
+  async #pollIfDue(): Promise<void> {
     const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
     // Map 1 has no voters and no change to drive, but linearizable keys need a map that names their voting stores.
@@ -84,8 +84,8 @@ export class ChangeDriver implements BackgroundService {
     await this.#spread(map);
     if (layout.map !== map) return;
     const level =
-      map.voters?.some((voter) => voter.next !== undefined) === true ? await this.#levelStores(map) : [];
-    if (next.needsDeciders || next.needsVoters(level)) {
+      map.voters?.some((voter) => voter.next !== undefined) === true ? await this.#inSyncStores(map) : [];
+    if (next.needsNewMapVoters || next.needsVoters(level)) {
       await next.decide(followedBy(map, {}), undefined, level);
       return;
     }
@@ -101,7 +101,7 @@ export class ChangeDriver implements BackgroundService {
   }
 
   /** Returns the stores that are in sync with the other replicas of their linearizable keys. */
-  async #levelStores(map: ClusterMap): Promise<readonly number[]> {
+  async #inSyncStores(map: ClusterMap): Promise<readonly number[]> {
     const reports = await this.#reports.ask(map);
     return [...reports.values()]
       .filter(({ number, isLevel: isInSync }) => isInSync && number === map.number)

@@ -39,7 +39,7 @@ interface Exchange {
   readonly replication: OwnerClass;
   readonly scope: 'held';
   readonly throttle: Throttle;
-  readonly handsOver: boolean;
+  readonly isTransfer: boolean;
   readonly keys: readonly Uint8Array[] | undefined;
   readonly signal: AbortSignal;
 }
@@ -218,8 +218,8 @@ export class ChangePart implements BackgroundService {
   async #compareAll(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
     const { layout, antiEntropy, lateWrites } = this.#deps;
     const self = layout.self.id;
-    const handsOver = step === 'tidy';
-    const options = { scope: 'held', throttle: unthrottled, handsOver, signal } as const;
+    const isTransfer = step === 'tidy';
+    const options = { scope: 'held', throttle: unthrottled, isTransfer, signal } as const;
     let isComplete = true;
     for (const ownerClass of layout.classNumbers) {
       const due = layout
@@ -231,7 +231,7 @@ export class ChangePart implements BackgroundService {
         const name = `${ownerClass} ${peer}`;
         if (this.#compared.has(name)) continue;
         this.#waitsFor = `running anti-entropy with ${peer}`;
-        const keys = handsOver ? this.#lateKeysFor(peer, ownerClass) : undefined;
+        const keys = isTransfer ? this.#lateKeysFor(peer, ownerClass) : undefined;
         const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys });
         // Fall back to a full exchange. For example, a local record may be corrupt and need repair from other replicas.
         if (end.kind === 'looked') lateWrites.forget();

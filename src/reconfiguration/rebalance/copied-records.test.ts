@@ -20,7 +20,7 @@ async function opened() {
   /** The number of copied records that needed a merge. */
   let merged = 0;
   const dependencies: CopiedRecordsDependencies = {
-    layout: { partitions, ownerClassOf: () => next.trees.replications[0] as OwnerClass },
+    layout: { partitions, ownerClassOf: () => next.trees.ownerClasses[0] as OwnerClass },
     keyHash64: hash64,
     trees: next.trees,
     records: {

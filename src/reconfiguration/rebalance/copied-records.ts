@@ -17,7 +17,7 @@ export interface CopiedRecordsDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;
   readonly keyHash64: Hash64;
   readonly trees: {
-    readonly replications: readonly number[];
+    readonly ownerClasses: readonly number[];
     treesOf(partition: PartitionId): readonly PartitionTree[] | undefined;
     rebuild(partition: PartitionId): Promise<void>;
   };
@@ -83,7 +83,7 @@ export class CopiedRecords {
     const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));
     return ownerClass === undefined
       ? undefined
-      : trees.treesOf(this.#partition)?.[trees.replications.indexOf(ownerClass)];
+      : trees.treesOf(this.#partition)?.[trees.ownerClasses.indexOf(ownerClass)];
   }
 
   #merge(recordKey: Uint8Array, record: Uint8Array, isNew: boolean): Promise<unknown> | undefined {

@@ -38,7 +38,7 @@ class Copying {
       env: { clock, timers: { ...timers, endOfTick } },
       layout: this.layout,
       keyHash64: () => ({ high: 0, low: 0 }),
-      trees: { replications: [], treesOf: () => undefined, rebuild: async () => {} },
+      trees: { ownerClasses: [], treesOf: () => undefined, rebuild: async () => {} },
       records: {
         queueNew: () => undefined,
         queueMerge: (key) => {

@@ -11,7 +11,7 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
-import type { ToldStore } from '../../core/repair/complete-history.ts';
+import type { ReportedStore } from '../../core/repair/complete-history.ts';
 import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
@@ -232,7 +232,7 @@ export class AntiEntropy implements BackgroundService {
   async #round(peer: Peer): Promise<void> {
     const { env, layout, trees, tombstones, closing } = this.#deps;
     const beganAtMs = tombstones.exchangeStart();
-    let store: ToldStore | undefined;
+    let store: ReportedStore | undefined;
     // Reschedule first, so that the peer is retried after the other peers if this round throws.
     peer.dueMs = this.#laterMs(retryPart);
     let worst: ExchangeOutcome['kind'] | undefined;
@@ -269,7 +269,7 @@ export class AntiEntropy implements BackgroundService {
   }
 
   /** Fetches the store state of a peer that shares no partitions with this node. The peer may still hold hints for it. */
-  async #storeOf(peer: NodeId): Promise<ToldStore | undefined> {
+  async #storeOf(peer: NodeId): Promise<ReportedStore | undefined> {
     const { layout, throttle } = this.#deps;
     const [ownerClass] = layout.classNumbers;
     if (ownerClass === undefined) return undefined;

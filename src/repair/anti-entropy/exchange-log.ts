@@ -96,7 +96,7 @@ export class ExchangeLog {
   /** The stores (`storeOf`) that each peer has presented in a handshake since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
   /** Every replica ID that each node has used, newest last. Relying on a later store fences off the earlier ones completely. */
-  readonly #everStores: Map<NodeId, readonly number[]>;
+  readonly #knownStoreIds: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
   readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
   /** Counts the changes of replica placement. */
@@ -108,7 +108,7 @@ export class ExchangeLog {
     this.#deps = deps;
     this.#graceMs = graceMs;
     this.#fences = new Map(stored.fences);
-    this.#everStores = new Map(stored.stores);
+    this.#knownStoreIds = new Map(stored.stores);
     for (const { peer: node, ownerClass, kept } of stored.comparisons) {
       const peer = this.#peer(ownerClass, node);
       peer.kept = kept;
@@ -167,7 +167,7 @@ export class ExchangeLog {
   /** Checks the store in a peer's handshake. Returns the reason to reject it, or discards the exchanges that it invalidates. */
   greeted(node: NodeId, store: HandshakeStore): string | undefined {
     // A known store is checked against its own fence. The node's fence follows a wall clock and could reject it wrongly.
-    const isKnown = this.#everStores.get(node)?.includes(store.replicaId) === true;
+    const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
       return (
@@ -193,7 +193,7 @@ export class ExchangeLog {
   /** Returns the fences for the stores of all other members. */
   fences(): readonly FencedStore[] {
     return this.#deps.layout.others.flatMap(({ id: node }) =>
-      (this.#everStores.get(node) ?? []).flatMap((id) => {
+      (this.#knownStoreIds.get(node) ?? []).flatMap((id) => {
         const fence = this.#fences.get(id);
         return fence === undefined ? [] : { node, ...fence };
       }),
@@ -205,7 +205,7 @@ export class ExchangeLog {
     const stored: Promise<void>[] = [];
     for (const { id: node } of this.#deps.layout.others) {
       const fences = told.filter((fence) => fence.node === node);
-      const before = this.#everStores.get(node) ?? [];
+      const before = this.#knownStoreIds.get(node) ?? [];
       const ever = [...before];
       // If the order is unknown, treat the stores that this node has seen itself as newer. Older stores get fenced off completely.
       let place = 0;
@@ -216,7 +216,7 @@ export class ExchangeLog {
         stored.push(this.#raiseFence(replicaId, { process, mark }));
       }
       if (ever.length === before.length) continue;
-      this.#everStores.set(node, ever.slice(-storesMax));
+      this.#knownStoreIds.set(node, ever.slice(-storesMax));
       stored.push(this.#deps.store.putStores(node, ever.slice(-storesMax)));
     }
     await Promise.all(stored);
@@ -243,7 +243,7 @@ export class ExchangeLog {
 
   /** Returns the replica ID that the node used most recently, if known. */
   lastStoreOf(node: NodeId): number | undefined {
-    return this.#everStores.get(node)?.at(-1);
+    return this.#knownStoreIds.get(node)?.at(-1);
   }
 
   /**
@@ -321,16 +321,16 @@ export class ExchangeLog {
 
   /** Returns the node's earlier stores. A store is relied on only once it holds everything that its predecessors held. */
   #storesBefore(node: NodeId, replicaId: number): readonly number[] {
-    const ever = this.#everStores.get(node) ?? [];
+    const ever = this.#knownStoreIds.get(node) ?? [];
     return ever.slice(0, Math.max(0, ever.lastIndexOf(replicaId)));
   }
 
   /** Records the store as the node's most recent one. */
   #isStoreOf(node: NodeId, replicaId: number): void {
-    const ever = this.#everStores.get(node) ?? [];
+    const ever = this.#knownStoreIds.get(node) ?? [];
     if (ever.at(-1) === replicaId) return;
     const now = [...ever.filter((each) => each !== replicaId), replicaId].slice(-storesMax);
-    this.#everStores.set(node, now);
+    this.#knownStoreIds.set(node, now);
     this.#deps.store.putStores(node, now).catch(this.#deps.onError);
   }
 
@@ -346,7 +346,7 @@ export class ExchangeLog {
   /** Returns the newest fence for any of the node's stores. */
   #fenceOf(node: NodeId): Fence | undefined {
     // Earlier stores are fenced off completely.
-    return newestOpenFence((this.#everStores.get(node) ?? []).map((id) => this.#fences.get(id)));
+    return newestOpenFence((this.#knownStoreIds.get(node) ?? []).map((id) => this.#fences.get(id)));
   }
 
   *#all(): Iterable<Peer> {

@@ -17,11 +17,11 @@ import {
   type ReplicaError,
   ReplicaError_Kind,
 } from '../../gen/kindred/peer/v1/peer.ts';
+import type { CallOutcome } from '../../peer-link/call-outcome.ts';
 import {
   type CallBody,
   type CallName,
   type CallOf,
-  type CallOutcome,
   callBytes,
   type ReplyTo,
   replyBytes,
@@ -33,7 +33,7 @@ import type { ComparedScope } from './held-partitions.ts';
 export type ExchangeLink = Pick<PeerLink, 'peer' | 'call'>;
 
 /** A failed call. */
-export interface Unanswered {
+export interface ExchangeFailure {
   readonly kind: 'failed';
   /**
    * `away`: no connection, or a timeout. `refused`: the peer rejected the request. `disk`: the peer's disk failed. `other-map`:
@@ -80,14 +80,14 @@ const busyPauseMs = 100;
 
 export class ExchangePeer {
   /** The map version at the start of the exchange. Responses that arrive under another map count as failures. */
-  readonly begunUnder: number;
+  readonly startMapVersion: number;
   readonly #deps: ExchangePeerDependencies;
   readonly #owed = { keys: 0, bytes: 0 };
   #place: PeerPlace | undefined;
 
   constructor(dependencies: ExchangePeerDependencies) {
     this.#deps = dependencies;
-    this.begunUnder = dependencies.layout.version;
+    this.startMapVersion = dependencies.layout.version;
   }
 
   /** The connected peer process, if any. A different process may have lost data that was already compared. */
@@ -104,9 +104,9 @@ export class ExchangePeer {
   }
 
   /** The failure to report if the cluster map has changed, which invalidates all responses. */
-  get outdated(): Unanswered | undefined {
-    if (this.#deps.layout.version === this.begunUnder) return undefined;
-    const message = `the cluster map has changed: version ${this.begunUnder} is outdated`;
+  get outdated(): ExchangeFailure | undefined {
+    if (this.#deps.layout.version === this.startMapVersion) return undefined;
+    const message = `the cluster map has changed: version ${this.startMapVersion} is outdated`;
     return { kind: 'failed', why: 'other-map', message };
   }
 
@@ -114,7 +114,9 @@ export class ExchangePeer {
     level: TreeLevel,
     parents: readonly number[],
   ): Promise<
-    { readonly kind: 'hashes'; readonly hashes: Uint8Array } | { readonly kind: 'not-ready' } | Unanswered
+    | { readonly kind: 'hashes'; readonly hashes: Uint8Array }
+    | { readonly kind: 'not-ready' }
+    | ExchangeFailure
   > {
     const reply = await this.#ask('readTree', () => ({ ...this.#trees, level, parents: [...parents] }));
     if (reply.kind !== 'reply') return failureOf(reply);
@@ -129,7 +131,7 @@ export class ExchangePeer {
     leaves: readonly number[],
     after: Uint8Array,
     limit: number,
-  ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
+  ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | ExchangeFailure> {
     const reply = await this.#ask('listLeaf', () => ({
       ...this.#trees,
       partition,
@@ -150,7 +152,7 @@ export class ExchangePeer {
     | { readonly kind: 'found'; readonly record: Uint8Array; readonly digest: Uint8Array }
     | { readonly kind: 'absent' }
     | Corrupt
-    | Unanswered
+    | ExchangeFailure
   > {
     this.#owed.keys++;
     const reply = await this.#ask('read', () => ({ key, digestOnly }));
@@ -166,7 +168,7 @@ export class ExchangePeer {
   async merge(
     key: Uint8Array,
     newest: () => Uint8Array | undefined,
-  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | Corrupt | Unanswered> {
+  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | Corrupt | ExchangeFailure> {
     const reply = await this.#ask('merge', () => {
       const record = newest();
       return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
@@ -177,7 +179,7 @@ export class ExchangePeer {
   }
 
   /** Makes the peer flush all the compared data. */
-  async end(): Promise<({ readonly kind: 'ended' } & ComparisonEnded) | Unanswered> {
+  async end(): Promise<({ readonly kind: 'ended' } & ComparisonEnded) | ExchangeFailure> {
     const reply = await this.#ask(
       'endComparison',
       () => ({ replication: this.#deps.ownerClass }),
@@ -196,7 +198,7 @@ export class ExchangePeer {
     name: Name,
     message: () => CallOf<Name> | undefined,
     timeoutMs: number = callTimeoutMs,
-  ): Promise<Reply<Name> | ErrorReply | Unanswered> {
+  ): Promise<Reply<Name> | ErrorReply | ExchangeFailure> {
     const { env, link, throttle } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { keys, bytes } = this.#owed;
@@ -207,7 +209,7 @@ export class ExchangePeer {
       if (value === undefined) return { kind: 'failed', why: 'refused', message: 'the record was removed' };
       const body = { $case: name, value } as CallBody;
       const raw = await new Promise<CallOutcome>((resolve) =>
-        link.call(body, timeoutMs, resolve, this.begunUnder),
+        link.call(body, timeoutMs, resolve, this.startMapVersion),
       );
       this.#account(body, raw);
       const { outdated } = this;
@@ -246,12 +248,12 @@ function isBusy<Name extends CallName>(outcome: RequestOutcome<Name>): boolean {
   return kind === ReplicaError_Kind.KIND_OVERLOADED || kind === ReplicaError_Kind.KIND_EXPIRED;
 }
 
-function corruptOrFailure(outcome: ErrorReply | Unanswered): Corrupt | Unanswered {
+function corruptOrFailure(outcome: ErrorReply | ExchangeFailure): Corrupt | ExchangeFailure {
   const isCorrupt = outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED;
   return isCorrupt ? { kind: 'damaged' } : failureOf(outcome);
 }
 
-function failureOf(outcome: ErrorReply | Unanswered): Unanswered {
+function failureOf(outcome: ErrorReply | ExchangeFailure): ExchangeFailure {
   if (outcome.kind === 'failed') return outcome;
   const { kind, message } = outcome.error;
   if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED) return { kind: 'failed', why: 'disk', message };

@@ -9,7 +9,8 @@ import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RarePath } from '../../env/rare-path.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome, ReplyBody } from '../../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../../peer-link/call-outcome.ts';
+import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { noCounts, runExchange } from './exchange-run.ts';
 
 test('two equal replicas exchange only a few hundred bytes', async () => {

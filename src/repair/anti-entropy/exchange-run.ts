@@ -7,7 +7,7 @@ import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { ToldStore } from '../../core/repair/complete-history.ts';
+import type { ReportedStore } from '../../core/repair/complete-history.ts';
 import { Exchange } from '../../core/repair/exchange.ts';
 import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
@@ -15,20 +15,20 @@ import { forEachConcurrently, sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import {
+  type ExchangeFailure,
   type ExchangeLink,
   ExchangePeer,
   type ExchangeTraffic,
   type PeerPlace,
-  type Unanswered,
 } from './exchange-peer.ts';
 import type { ComparedScope } from './held-partitions.ts';
 import type { HistoryTransfer } from './history-transfer.ts';
 import {
-  handOverKey,
+  checkKey,
   type KeyRepair,
   type KeyRepairDependencies,
-  lookAtKey,
   repairKey,
+  transferKey,
 } from './key-repair.ts';
 import type { ReplicaTrees } from './replica-trees.ts';
 
@@ -54,7 +54,7 @@ export interface ExchangeRequest {
   /** If set, only these keys are compared, because the rest are known to be in sync. */
   readonly keys?: readonly Uint8Array[] | undefined;
   /** If true, the sync is one-way: the peer gets this node's data, but not the reverse. */
-  readonly handsOver?: boolean;
+  readonly isTransfer?: boolean;
   /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
   readonly throttle: Throttle;
@@ -80,7 +80,7 @@ export type ExchangeOutcome =
       readonly storedMark: number;
       readonly process: StoreProcess;
       readonly mapNumber: number;
-      readonly store: ToldStore;
+      readonly store: ReportedStore;
       /** See `ExchangePeer.place`. */
       readonly place: PeerPlace | undefined;
       /** The partitions with keys that still differ, if any. See `mayLeaveKeys`. */
@@ -91,7 +91,7 @@ export type ExchangeOutcome =
   /** This node or the peer is still building its trees. */
   | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
   | { readonly kind: 'stopped' }
-  | Unanswered;
+  | ExchangeFailure;
 
 /** The number of partitions that are listed and repaired concurrently. */
 const workersMax = 4;
@@ -186,7 +186,7 @@ class ExchangeRun {
         kind: 'equal',
         storedMark,
         process,
-        mapNumber: this.#peer.begunUnder,
+        mapNumber: this.#peer.startMapVersion,
         store: { replica, newestEpoch, keepsHints },
         place: this.#peer.place,
         left: this.#left.size === 0 ? undefined : this.#left,
@@ -272,7 +272,7 @@ class ExchangeRun {
     partition: PartitionId,
     leaves: readonly number[],
     after: Uint8Array,
-  ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
+  ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | ExchangeFailure> {
     const { ownerClass } = this.#request;
     const { env, trees } = this.#deps;
     // Fault injection. This is safe because each page starts after the previous page's last key.
@@ -293,8 +293,8 @@ class ExchangeRun {
     if (this.#isOver) return;
     const { records, tombstones, layout, coordinator } = this.#deps;
     const counts = this.#counts;
-    const { dryRun, handsOver } = this.#request;
-    const repairOne = dryRun ? lookAtKey : handsOver === true ? handOverKey : repairKey;
+    const { dryRun, isTransfer } = this.#request;
+    const repairOne = dryRun ? checkKey : isTransfer === true ? transferKey : repairKey;
     let repair: KeyRepair;
     try {
       repair = await repairOne({ records, peer: this.#peer, tombstones }, recordKey);

@@ -128,7 +128,7 @@ test('a new bucket has trees immediately, and only partitions with old records o
   const { rebuilt } = node.trees.progress;
   layout.buckets.set('one', stableOwnerClass(1));
   node.trees.layoutChanged();
-  expect(node.trees.replications).toEqual([1, 2, 3]);
+  expect(node.trees.ownerClasses).toEqual([1, 2, 3]);
   await expectTrue(node);
   expect(node.trees.progress.rebuilt).toBe(rebuilt);
 
@@ -152,12 +152,12 @@ test('removes records from their trees when their bucket is deleted or changes i
   expect(next.trees.progress.stored).toBe(partitions);
   layout.buckets.set('two', stableOwnerClass(4));
   next.trees.layoutChanged();
-  expect(next.trees.replications).toEqual([3, 4]);
+  expect(next.trees.ownerClasses).toEqual([3, 4]);
   await expectTrue(next);
   layout.buckets.delete('two');
   next.trees.layoutChanged();
   await expectTrue(next);
-  expect(next.trees.replications).toEqual([3]);
+  expect(next.trees.ownerClasses).toEqual([3]);
   // Trees stored under the old rules would be trusted if those rules returned.
   await next.commit.flush();
   expect(await storedCopies(engine)).toEqual([]);

@@ -166,7 +166,7 @@ export class HeldPartitions {
     this.#all = this.#byId.filter((held) => held !== undefined);
     const gone = all.filter(({ id }) => this.#byId[id] === undefined);
     for (const held of gone) held.rebuild = undefined;
-    this.#takeTreesAlong(buckets, byId);
+    this.#migrateTrees(buckets, byId);
     for (const held of doubted.length === 0 ? [] : this.#all) {
       held.doubted = [...new Set([...held.doubted, ...doubted])];
       held.rebuild = undefined;
@@ -195,7 +195,7 @@ export class HeldPartitions {
   }
 
   /** Allocates new tables and copies over the trees of the partitions that stay. */
-  #takeTreesAlong(bucketsBefore: BucketTrees, before: readonly (HeldPartition | undefined)[]): void {
+  #migrateTrees(bucketsBefore: BucketTrees, before: readonly (HeldPartition | undefined)[]): void {
     const tablesBefore = this.#tables;
     const tables = this.#buckets.ownerClasses.map(() => new TreeTable(this.#all.length));
     const treesBefore = this.#buckets.ownerClasses.map((each) => bucketsBefore.ofClass(each));

@@ -9,7 +9,7 @@
 import { MalformedError } from '../../core/binary.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
-import { isHandingOver, needsPromises } from '../../core/repair/exchange.ts';
+import { isTransferring, needsPromises } from '../../core/repair/exchange.ts';
 import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { DataStore } from '../../storage/data-store.ts';
@@ -37,7 +37,7 @@ export class HistoryTransfer {
   historyFor(node: NodeId, ownerClass: OwnerClass, shared: readonly PartitionId[]): History {
     const { layout, store, exchanges } = this.#deps;
     const promises = needsPromises(layout.map, node) ? this.#promises(ownerClass, shared) : [];
-    const gained = isHandingOver(layout.map)
+    const gained = isTransferring(layout.map)
       ? shared.filter((partition) => !layout.placementFor(ownerClass).isReplica(partition, node))
       : [];
     if (gained.length === 0) return { collected: [], fences: [], promises };

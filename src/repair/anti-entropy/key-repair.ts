@@ -11,7 +11,7 @@ import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
-import type { ExchangePeer, Unanswered } from './exchange-peer.ts';
+import type { ExchangeFailure, ExchangePeer } from './exchange-peer.ts';
 
 /** The local replica. Its methods throw or reject with EngineError. */
 export interface RepairedRecords {
@@ -28,13 +28,13 @@ export interface RepairedRecords {
 export type KeyRepair =
   /** The records are equal, or one side has collected a tombstone that the other will collect soon. */
   | { readonly kind: 'equal' }
-  /** Both sides durably hold the merged record. From `lookAtKey`, this means that the records differ. */
+  /** Both sides durably hold the merged record. From `checkKey`, this means that the records differ. */
   | { readonly kind: 'repaired' }
   /**
    * One side's record is corrupt. A single intact copy doesn't prove that nothing was lost, so the repair must read all replicas.
    */
   | { readonly kind: 'damaged' }
-  | Unanswered;
+  | ExchangeFailure;
 
 export interface KeyRepairDependencies {
   readonly records: RepairedRecords;
@@ -46,7 +46,7 @@ export interface KeyRepairDependencies {
  * Checks whether a key still differs, without transferring its record. Listings omit aged tombstones, so a record that only the
  * peer has isn't aged. Rejects with EngineError.
  */
-export async function lookAtKey(
+export async function checkKey(
   { records, peer, tombstones }: KeyRepairDependencies,
   recordKey: Uint8Array,
 ): Promise<KeyRepair> {
@@ -102,7 +102,7 @@ export async function repairKey(
  * writes on the peer make the records differ, but are only read. A corrupt local record is skipped, because the replicas have every
  * acknowledged write. Rejects with EngineError, or with MalformedError if the peer sent an invalid record.
  */
-export async function handOverKey(
+export async function transferKey(
   { records, peer }: KeyRepairDependencies,
   recordKey: Uint8Array,
 ): Promise<KeyRepair> {

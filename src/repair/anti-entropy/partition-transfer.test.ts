@@ -19,7 +19,7 @@ test('a transferring node sends what the peer lacks and receives nothing', async
   await a.write('siblings', 'one');
   await b.write('siblings', 'two');
   const before = await a.contents();
-  const { outcome, counts } = await compare(a, b, { handsOver: true });
+  const { outcome, counts } = await compare(a, b, { isTransfer: true });
   expect(outcome.kind).toBe('equal');
   expect(counts).toMatchObject({ keysRepaired: 2, keysLeft: 0 });
   expect(await a.contents()).toEqual(before);
@@ -34,11 +34,11 @@ test('compares only the given keys, regardless of the trees', async () => {
   const { a, b } = await pair();
   await a.write('named', 'v');
   await a.write('other', 'v');
-  const { outcome, counts } = await compare(a, b, { handsOver: true, keys: [keyOf('named')] });
+  const { outcome, counts } = await compare(a, b, { isTransfer: true, keys: [keyOf('named')] });
   expect(outcome.kind).toBe('equal');
   expect(counts).toMatchObject({ keysRepaired: 1, partitionsCompared: 0 });
   expect((await b.contents()).size).toBe(1);
-  expect((await compare(a, b, { handsOver: true, keys: [] })).outcome.kind).toBe('equal');
+  expect((await compare(a, b, { isTransfer: true, keys: [] })).outcome.kind).toBe('equal');
 });
 
 test('removes a version that the former replica knows is superseded, even if the clocks are equal', async () => {
@@ -59,7 +59,7 @@ test('removes a version that the former replica knows is superseded, even if the
   await a.receive('k', encodeRecord({ clock, versions: [deleted] }, crc32));
   const both = [version(put, Buffer.from('v')), deleted];
   await b.receive('k', encodeRecord({ clock, versions: both }, crc32));
-  const { counts } = await compare(a, b, { handsOver: true, keys: [keyOf('k')] });
+  const { counts } = await compare(a, b, { isTransfer: true, keys: [keyOf('k')] });
   expect(counts.keysRepaired).toBe(1);
   expect(await b.contents()).toEqual(await a.contents());
 });

@@ -272,7 +272,7 @@ test('lists the keys of the given leaves and replication factor in pages, omitti
 test('both nodes agree on their shared partitions, and invalid requests get no hashes', async () => {
   const node = await TreeNode.open(new ControlledEngine());
   const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
-  expect(node.trees.replications).toEqual([2, 3]);
+  expect(node.trees.ownerClasses).toEqual([2, 3]);
   expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual(everything);
   expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toBe(
     node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held'),

@@ -97,7 +97,7 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /** The owner classes that have a tree, in ascending order. */
-  get replications(): readonly number[] {
+  get ownerClasses(): readonly number[] {
     return this.#held.buckets.ownerClasses;
   }
 
@@ -120,7 +120,7 @@ export class ReplicaTrees implements BackgroundService {
     const partitions = this.#held;
     for await (const { partition, trees } of this.#deps.store.entries(partitions.buckets.rules)) {
       const held = partitions.of(partition);
-      if (held === undefined || trees === undefined || trees.length !== this.replications.length) {
+      if (held === undefined || trees === undefined || trees.length !== this.ownerClasses.length) {
         useless.push(partition);
         continue;
       }
@@ -393,10 +393,10 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   async #rebuild(held: HeldPartition): Promise<void> {
-    if (await this.#isBeyondDoubt(held)) return;
+    if (await this.#canSkipRebuild(held)) return;
     await held.emptying;
     const rebuild = new TreeRebuild(held.id, this.#rebuildDeps, {
-      treeCount: this.replications.length,
+      treeCount: this.ownerClasses.length,
       partitions: this.#options.partitions,
     });
     held.rebuild = rebuild;
@@ -423,7 +423,7 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /** Whether the rebuild can be skipped, because only some buckets were in doubt and none has a record in the partition. */
-  async #isBeyondDoubt(held: HeldPartition): Promise<boolean> {
+  async #canSkipRebuild(held: HeldPartition): Promise<boolean> {
     const { doubted } = held;
     if (!held.built || doubted.length === 0) return false;
     const isWrong = await hasRecordsOf(this.#deps, held.id, doubted);

@@ -104,7 +104,7 @@ interface Run {
   /** True if no more hints may be sent, because the target is unreachable or the replay is stopping. */
   ended: boolean;
   /** Called whenever an in-flight hint completes. */
-  onLanded: () => void;
+  onHintCompleted: () => void;
 }
 
 export class HintReplay implements BackgroundService {
@@ -134,7 +134,7 @@ export class HintReplay implements BackgroundService {
     const sweepMs = Math.min(sweepMsMax, Math.max(sweepMsMin, ageMsMax / sweepsPerLife));
     this.#tasks.every(intervalMs, () => this.#look());
     this.#tasks.every(sweepMs, () => this.#sweep());
-    this.#tasks.every(tellMs, () => this.#tellCountedDropped());
+    this.#tasks.every(tellMs, () => this.#logCountedDropped());
   }
 
   /** The number of hints that targets have confirmed since startup. */
@@ -150,7 +150,7 @@ export class HintReplay implements BackgroundService {
   /** Stops replaying, and resolves once all in-flight hints have completed. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
-    this.#tellCountedDropped();
+    this.#logCountedDropped();
   }
 
   #look(): void {
@@ -172,7 +172,7 @@ export class HintReplay implements BackgroundService {
       confirmed: 0,
       refused: 0,
       ended: false,
-      onLanded: () => undefined,
+      onHintCompleted: () => undefined,
     };
     this.#running.add(target);
     try {
@@ -268,7 +268,7 @@ export class HintReplay implements BackgroundService {
       .finally(() => {
         run.inFlight--;
         run.bytesInFlight -= bytes;
-        run.onLanded();
+        run.onHintCompleted();
       });
   }
 
@@ -404,7 +404,7 @@ export class HintReplay implements BackgroundService {
     return true;
   }
 
-  #tellCountedDropped(): void {
+  #logCountedDropped(): void {
     for (const [target, count] of this.#countedDropped) {
       this.#deps.log.warn(
         { peer: target, count },
@@ -418,7 +418,7 @@ export class HintReplay implements BackgroundService {
   async #landed(run: Run, condition: () => boolean): Promise<void> {
     while (!condition()) {
       await new Promise<void>((resolve) => {
-        run.onLanded = resolve;
+        run.onHintCompleted = resolve;
       });
     }
   }

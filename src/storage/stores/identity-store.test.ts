@@ -96,11 +96,11 @@ describe('identity', () => {
   test('value files lock out earlier releases but do not change the format reported to peers', async () => {
     const store = await open();
     await store.raiseFormat(3);
-    store.takeValueFiles();
+    store.adoptValueFiles();
     await store.raiseFormat(6);
     const again = await open();
     expect(again.format).toBe(6);
-    again.takeValueFiles();
+    again.adoptValueFiles();
     await again.raiseFormat(newestFormat);
     expect((await open()).format).toBe(newestFormat);
     await expect(open({ newestFormat })).rejects.toMatchObject({ code: 'newer-format' });

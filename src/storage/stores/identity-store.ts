@@ -203,7 +203,7 @@ export class IdentityStore {
   #former: FormerStore | undefined;
   #bornMark: number;
   /** True until the first watermark is stored. */
-  #isUnborn: boolean;
+  #awaitsFirstWatermark: boolean;
   #layout: OpenedLayout | undefined;
   readonly #formatListeners: ((format: number) => void)[] = [];
   #format: number;
@@ -252,7 +252,7 @@ export class IdentityStore {
     this.#storedMark = stored.highWaterMicros;
     this.running = new RunningTime(() => deps.env.clock.monotonicMs(), stored.runningMs);
     this.#bornMark = stored.bornMark;
-    this.#isUnborn = opened.isNew;
+    this.#awaitsFirstWatermark = opened.isNew;
     this.#former =
       stored.formerReplicaId === 0
         ? undefined
@@ -269,7 +269,7 @@ export class IdentityStore {
    * watermark has been stored yet, in which case any known watermark belongs to another store.
    */
   get bornMark(): number {
-    return this.#isUnborn ? Number.POSITIVE_INFINITY : this.#bornMark;
+    return this.#awaitsFirstWatermark ? Number.POSITIVE_INFINITY : this.#bornMark;
   }
 
   /** Discards the previous identity. Call this once every peer has checked it. */
@@ -313,7 +313,7 @@ export class IdentityStore {
   }
 
   /** Allows the store to use value files. Releases that can't read them will then reject the directory. */
-  takeValueFiles(): void {
+  adoptValueFiles(): void {
     if (this.#hasValueFiles) return;
     this.#hasValueFiles = true;
     // If this fails, the large value that is queued after it fails, too.
@@ -381,8 +381,8 @@ export class IdentityStore {
     this.#highWaterMicros = micros;
     // Queue this before the watermark so that they share an fsync. If it fails, so does the watermark.
     this.#write('running', number64(this.running.now()));
-    if (this.#isUnborn) {
-      this.#isUnborn = false;
+    if (this.#awaitsFirstWatermark) {
+      this.#awaitsFirstWatermark = false;
       this.#bornMark = micros;
       this.#write('born', number64(micros));
     }

@@ -29,7 +29,7 @@ afterEach(async () => {
 
 async function open(options: Partial<LargeValueOptions> = {}): Promise<void> {
   engine = await openLsmEngine({ path }, { valueBytesMin: 1_000, fileBytesMax: 20_000, ...options });
-  engine.keepLargeValuesApart?.();
+  engine.enableValueFiles?.();
 }
 
 async function sizesOfFiles(): Promise<readonly number[]> {
@@ -73,7 +73,7 @@ describe('with LevelDB', () => {
     await expect(open()).rejects.toThrow('opening the store');
     await rm(join(path, 'values'));
     await open();
-    expect(engine.keepLargeValuesApart).toBeDefined();
+    expect(engine.enableValueFiles).toBeDefined();
   });
 
   test('frequently overwritten values use about twice their size', async () => {
@@ -172,7 +172,7 @@ describe('with LevelDB', () => {
     await engine.close();
     await rm(join(path, 'values'), { recursive: true });
     await open();
-    expect(engine.keepLargeValuesApart).toBeUndefined();
+    expect(engine.enableValueFiles).toBeUndefined();
     await engine.write([put('large', Buffer.alloc(5_000, 1))], { sync: true });
     expect(await readdir(path)).not.toContain('values');
   });
@@ -257,7 +257,7 @@ test('every pointer that survives a power failure leads to its value', async () 
       let number = 0;
       for (const { writes, kept } of lives) {
         const subject = await withLargeValues(lsm, { folder, ...small });
-        subject.keepLargeValuesApart?.();
+        subject.enableValueFiles?.();
         for (const { key, length, sync } of writes) {
           // A value's length shows whether it is complete.
           const value = Buffer.alloc(length + 4, number++);

@@ -18,7 +18,7 @@ import type {
 import { engineError, FailStop } from '../engines/engine-failure.ts';
 import { ValueCollection, type ValueMove } from './value-collection.ts';
 import { type FoundValue, ValueFiles } from './value-files.ts';
-import { encodePlace, isSamePlace, placeIn } from './value-place.ts';
+import { encodePointer, isSamePointer, placeIn } from './value-place.ts';
 import { WriteGate } from './write-gate.ts';
 
 export interface LargeValueOptions {
@@ -40,7 +40,7 @@ const usualValueBytesMin = 4 * 1024;
 const usualFileBytesMax = 64 * 1024 * 1024;
 /** A block of large values ends with the value that reaches this size. */
 const blockBytes = 256 * 1024;
-const lookEveryMs = 60_000;
+const pollIntervalMs = 60_000;
 const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
 
 /** Wraps an open LSM with value files. Closing the result also closes the LSM. Throws EngineError. */
@@ -91,13 +91,13 @@ class LargeValueEngine implements StorageEngine {
       unused: () => this.#unused(),
       onFailed: (cause) => this.#state.fail(cause, 'writing to'),
     });
-    this.#timer = options.timers?.every(lookEveryMs, () => {
+    this.#timer = options.timers?.every(pollIntervalMs, () => {
       if (this.#hasChanged) this.#collection.timePassed();
       this.#hasChanged = false;
     });
   }
 
-  keepLargeValuesApart(): number {
+  enableValueFiles(): number {
     this.#areApart = true;
     return this.#options.valueBytesMin;
   }
@@ -138,7 +138,7 @@ class LargeValueEngine implements StorageEngine {
     return operations.map((operation) => {
       const place = this.#isLarge(operation) ? places.next().value : undefined;
       const { key } = operation;
-      return place === undefined ? operation : { kind: 'put', key, value: encodePlace(key, place) };
+      return place === undefined ? operation : { kind: 'put', key, value: encodePointer(key, place) };
     });
   }
 
@@ -242,7 +242,7 @@ class LargeValueEngine implements StorageEngine {
   #isCurrent({ key, place }: FoundValue): boolean {
     const value = this.#lsm.get(key);
     const current = value === undefined ? undefined : placeIn(key, value);
-    return current !== undefined && isSamePlace(current, place);
+    return current !== undefined && isSamePointer(current, place);
   }
 
   async #currentIn(file: number): Promise<readonly FoundValue[]> {
@@ -260,7 +260,7 @@ class LargeValueEngine implements StorageEngine {
     return this.#gate.alone(async () => {
       const current = moves.filter(({ from }) => this.#isCurrent(from));
       const operations = current.map(({ from: { key }, to }): EngineOperation => {
-        return { kind: 'put', key, value: encodePlace(key, to) };
+        return { kind: 'put', key, value: encodePointer(key, to) };
       });
       if (operations.length > 0) await this.#lsm.write(operations, { sync: false });
     });

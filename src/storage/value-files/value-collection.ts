@@ -30,7 +30,7 @@ export interface ValueMove {
 
 /** A file is rewritten if less than this share of it is live. */
 const keptShare = 0.5;
-const looksPerFull = 2;
+const filesExaminedPerRollover = 2;
 /** Values are moved in small batches, because client writes block while the pointers are updated. */
 const movedBytes = 1024 * 1024;
 const movedValues = 64;
@@ -49,7 +49,7 @@ export class ValueCollection {
   }
 
   fileFull(): void {
-    this.#look(looksPerFull);
+    this.#look(filesExaminedPerRollover);
   }
 
   /** Called periodically if values may have been deleted. */
@@ -111,7 +111,7 @@ export class ValueCollection {
       return left;
     } catch (error) {
       if (error instanceof BrokenFileError) return await currentIn(file);
-      if (isOfDisk(error)) return undefined;
+      if (isDiskError(error)) return undefined;
       throw error;
     }
   }
@@ -122,7 +122,7 @@ export class ValueCollection {
       // A corrupt value is copied as is, so readers still detect the corruption.
       return values.map(({ key, place }) => ({ key, value: this.#deps.files.read(place) }));
     } catch (error) {
-      if (isOfDisk(error)) return undefined;
+      if (isDiskError(error)) return undefined;
       throw error;
     }
   }
@@ -135,7 +135,7 @@ export class ValueCollection {
 }
 
 /** Returns true for errors such as a bad sector. Reads of the value report them, and they must not stop the store here. */
-function isOfDisk(error: unknown): boolean {
+function isDiskError(error: unknown): boolean {
   return error instanceof EngineError || (error as NodeJS.ErrnoException).syscall !== undefined;
 }
 

@@ -15,7 +15,7 @@ export interface ValuePlace {
 const sumAt = 14;
 const placeBytes = 18;
 
-export function encodePlace(key: Uint8Array, { file, offset, length }: ValuePlace): Uint8Array {
+export function encodePointer(key: Uint8Array, { file, offset, length }: ValuePlace): Uint8Array {
   const bytes = Buffer.alloc(placeBytes);
   bytes.writeUInt32BE(file, 0);
   bytes.writeUIntBE(offset, 4, 6);
@@ -32,7 +32,7 @@ export function placeIn(key: Uint8Array, value: Uint8Array): ValuePlace | undefi
   return { file: bytes.readUInt32BE(0), offset: bytes.readUIntBE(4, 6), length: bytes.readUInt32BE(10) };
 }
 
-export function isSamePlace(a: ValuePlace, b: ValuePlace): boolean {
+export function isSamePointer(a: ValuePlace, b: ValuePlace): boolean {
   return a.file === b.file && a.offset === b.offset;
 }
 

@@ -4,9 +4,10 @@ import { afterEach, beforeEach } from 'vitest';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream, Listener, Network, PeerChannel } from '../../../src/env/network.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import type { PeerLinkOptions } from '../../../src/peer-link/link-options.ts';
-import type { CallBody, CallOutcome, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
-import { PeerLink, type PeerLinkDependencies } from '../../../src/peer-link/peer-link.ts';
+import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
+import type { PeerLinkDependencies, PeerLinkOptions } from '../../../src/peer-link/link-options.ts';
+import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
+import { PeerLink } from '../../../src/peer-link/peer-link.ts';
 import { PeerServer } from '../../../src/peer-link/peer-server.ts';
 import type {
   CallContext,

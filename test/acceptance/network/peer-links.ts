@@ -5,7 +5,8 @@ import { MalformedError } from '../../../src/core/binary.ts';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream } from '../../../src/env/network.ts';
 import { ExchangeResponse, ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import type { CallBody, CallOutcome } from '../../../src/peer-link/peer-calls.ts';
+import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
+import type { CallBody } from '../../../src/peer-link/peer-calls.ts';
 import type { LinkState } from '../../../src/peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../../../src/peer-link/served-calls.ts';
 

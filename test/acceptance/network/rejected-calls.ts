@@ -6,7 +6,7 @@ import {
   ExchangeResponse,
   ReplicaError_Kind,
 } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome } from '../../../src/peer-link/peer-calls.ts';
+import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { LinkState } from '../../../src/peer-link/peer-link.ts';
 
 import { errorKinds, helloOf, layoutAt, merge, type NetworkBed, Replica, read } from './network-bed.ts';

@@ -30,7 +30,7 @@ export class Clients {
   }
 
   /** True if a write that is deduplicated only by its request ID may still arrive. Tombstones outlive such writes. */
-  get hasWritesUnderWay(): boolean {
+  get hasWritesInFlight(): boolean {
     return this.#operations.some(
       ({ hasId, condition, isOpen, underWay }) =>
         hasId && condition !== 'revision' && (isOpen || [...underWay].some(({ isServed }) => isServed())),

@@ -39,7 +39,7 @@ export const consensusBugs = {
 export type ConsensusBug = keyof typeof consensusBugs;
 
 /** The scenario to use for each bug that is too rare in the other scenarios. */
-export const themesOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
+export const scenariosOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
   'lower-round-accepted': 'stragglers',
   'promise-not-stored': 'crashes',
   'answered-before-stored': 'deletions',

@@ -4,7 +4,7 @@ import { Clients, serveClient } from './clients.ts';
 import type { ConsensusBug } from './consensus-bugs.ts';
 import { corruptRecord, crash } from './faults.ts';
 import { History } from './history.ts';
-import { nextLayout, wantOthers } from './layouts.ts';
+import { nextLayout, requestNewReplicas } from './layouts.ts';
 import { takeRound } from './leader.ts';
 import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
 import { serveCall } from './owner.ts';
@@ -31,7 +31,7 @@ export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trac
     if (!node.isUp) node.isUp = world.chance(0.15);
     else if (world.chance(world.weather.crashes)) crash(world, node);
     else act(world, node, clients);
-    if (world.chance(world.weather.moves * 0.2)) wantOthers(world);
+    if (world.chance(world.weather.moves * 0.2)) requestNewReplicas(world);
     if (world.chance(0.1)) nextLayout(world);
     clients.giveUpSome();
     deliverSome(world, clients);

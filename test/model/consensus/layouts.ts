@@ -44,7 +44,7 @@ function add(world: World, step: Layout['step'], groups: Layout['groups']): void
 }
 
 /** Requests a new replica set for the key. */
-export function wantOthers(world: World): void {
+export function requestNewReplicas(world: World): void {
   const { nodes, weather, random, newestLayout } = world;
   const changesAll = weather.theme === 'handover' || weather.theme === 'returns';
   if (changesAll) {

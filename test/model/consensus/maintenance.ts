@@ -1,9 +1,9 @@
 import {
   collectDeletion,
-  handOverKey,
   isCollectable,
   repairRecord,
   rewriteRecord,
+  transferKey,
 } from '../../../src/core/linearizable/key-maintenance.ts';
 import type { Leadership } from '../../../src/core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
@@ -20,7 +20,7 @@ export function collect(world: World, node: Node, clients: Clients): void {
       isCollectable(deletion, present) ||
       (world.bug === 'collected-in-its-own-round' && deletion.stamp !== 0 && deletion.value === undefined);
     const isSettled = world.layoutOf(node).step === 'settled' || world.bug === 'collection-goes-on';
-    return isLater && isSettled && !clients.hasWritesUnderWay;
+    return isLater && isSettled && !clients.hasWritesInFlight;
   };
   lead(
     world,
@@ -38,7 +38,7 @@ export function handOver(world: World, node: Node): void {
     world.swept = number;
     return;
   }
-  lead(world, node, handOverKey, (isDone) => {
+  lead(world, node, transferKey, (isDone) => {
     if (isDone === true && world.layoutOf(node).number === number) world.swept = number;
   });
 }

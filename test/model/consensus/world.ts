@@ -11,7 +11,7 @@ import {
   type PartitionPromise,
 } from '../../../src/core/linearizable/partition-promise.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
-import { type ConsensusBug, themesOfBugs } from './consensus-bugs.ts';
+import { type ConsensusBug, scenariosOfBugs } from './consensus-bugs.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';
 import { drawWeather, type Weather } from './weather.ts';
 
@@ -162,7 +162,7 @@ export class World {
     this.random = new SeededRandom(seed);
     this.bug = bug;
     this.trace = trace && ((line) => trace(`${this.step} ${line}`));
-    this.weather = drawWeather(this.random, bug && themesOfBugs[bug]);
+    this.weather = drawWeather(this.random, bug && scenariosOfBugs[bug]);
     const { nodes, copies } = this.weather;
     this.#stores = nodes;
     this.nodes = Array.from({ length: nodes }, (_, index) => newNode(index, newOwner(index + 1)));

@@ -61,7 +61,7 @@ export function startWrite(world: World, coordinator: Node): void {
     `${coordinator.id} begins ${isDeletion ? 'deletion' : 'write'} ${number} of key ${key} at ${request.level}`,
   );
   world.requests.push(request);
-  placeAnew(world, request);
+  reroute(world, request);
 }
 
 export function startRead(world: World, coordinator: Node): void {
@@ -78,7 +78,7 @@ export function startRead(world: World, coordinator: Node): void {
     holders: new Set(),
   };
   world.requests.push(request);
-  placeAnew(world, request);
+  reroute(world, request);
 }
 
 type NewRequest = Pick<
@@ -91,7 +91,7 @@ function newRequest(coordinator: Node, key: number, level: OwnerLevel): NewReque
 }
 
 /** Routes the request by the coordinator's current map, and discards earlier responses. */
-export function placeAnew(world: World, request: ClientRequest): void {
+export function reroute(world: World, request: ClientRequest): void {
   const keepsResponses = world.bug === 'answers-kept';
   request.map = request.coordinator.map;
   request.attempt++;

@@ -2,7 +2,7 @@
 
 import { leave } from './change.ts';
 import type { GrowingViolation } from './check.ts';
-import { ask, placeAnew, startRead, startWrite } from './clients.ts';
+import { ask, reroute, startRead, startWrite } from './clients.ts';
 import { collectDeletions } from './collection.ts';
 import { crashSome, loseDisk } from './faults.ts';
 import type { GrowingBug } from './growing-bugs.ts';
@@ -89,7 +89,7 @@ function continueRequest(world: World): void {
   const { coordinator, map } = request;
   if (coordinator.state === 'standing still') return;
   if (random.percent(world.givesUp)) world.endRequest(request);
-  else if (map.number < coordinator.map.number && random.percent(50)) placeAnew(world, request);
+  else if (map.number < coordinator.map.number && random.percent(50)) reroute(world, request);
   else ask(world, request);
 }
 

@@ -1,7 +1,7 @@
 /** The replica role, which serves calls, copies and transfers records, and replays hints. */
 
 import { countIn, lackingGroup, quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
-import { hear, placeAnew } from './clients.ts';
+import { hear, reroute } from './clients.ts';
 import { isNextOwner, isOwner, nextOwners, type Owners, ownerSets } from './cluster-map.ts';
 import { type HeldRecord, mergeHeld, nothingHeld } from './held-record.ts';
 import { countVote, vote } from './register.ts';
@@ -23,7 +23,7 @@ export function deliver(world: World, message: Message): void {
     case 'refused':
       world.learn(node, map);
       if (request !== undefined && !request.isOver && request.map.number < node.map.number) {
-        placeAnew(world, request);
+        reroute(world, request);
       }
       return;
     case 'prepare':

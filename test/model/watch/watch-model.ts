@@ -40,12 +40,12 @@ export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): Watc
     for (const [at, watcher] of watchers.entries())
       if (random.percent(watcherPercents[at] as number)) watcher.advance();
   }
-  if (world.violation === undefined) comeToRest(world, exchanges, watchers);
+  if (world.violation === undefined) quiesce(world, exchanges, watchers);
   return { violation: world.violation, gaps: world.gaps, moves: world.moves };
 }
 
 /** Delivers everything in flight and syncs all replicas. Every watcher must then be up to date. */
-function comeToRest(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
+function quiesce(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
   const { homes: replicas, random } = world;
   world.isCalm = true;
   for (const replica of replicas) if (!replica.isUp) world.start(replica);

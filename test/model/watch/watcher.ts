@@ -110,9 +110,9 @@ export class Watcher {
     const world = this.#world;
     const before = this.#point;
     const isWhole = before?.isSynced === true || !this.#isCurrentWanted;
-    const canGoOn = (place: LogPlace): boolean =>
+    const canResume = (place: LogPlace): boolean =>
       world.home(place.node).isUp && this.#logOf(place) !== undefined;
-    const moved = before && isWhole ? this.#plans.goOn(before, canGoOn) : undefined;
+    const moved = before && isWhole ? this.#plans.goOn(before, canResume) : undefined;
     if (before !== undefined && moved === undefined) this.#isGap = true;
     const plan = moved?.plan ?? this.#plans.choose((node) => world.home(node).isUp);
     if (plan === undefined) return;
@@ -231,7 +231,7 @@ export class Watcher {
     const { log, compared, queue } = replica;
     const keys = new Set<number>();
     const from = Math.max(followed.position, log.first - 1);
-    const position = log.readBehind(
+    const position = log.readAfter(
       Math.min(from, log.end),
       random.between(1, changesMax),
       (partition, recordKey) => {

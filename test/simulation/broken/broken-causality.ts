@@ -44,7 +44,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
     patches: [
       {
         file: requests,
-        was: 'if (!couldRepeat(local?.clock, incoming.clock, own)) return merged;',
+        was: 'if (!couldReuseDot(local?.clock, incoming.clock, own)) return merged;',
         becomes: 'return merged;',
       },
       {

@@ -43,11 +43,11 @@ export function patchedSource(version: BrokenVersion, file: string, source: stri
   return patched;
 }
 
-const gap = String.raw`(?:\s|//.*\n|/\*[^]*?\*/)*`;
+const gap = String.raw`(?:\s|//.*\n|/\*[\s\S]*?\*/)*`;
 
 /** Matches the code however it is formatted, so that a new comment or line break doesn't invalidate a patch. */
 function patternOf(code: string): RegExp {
-  const bare = code.replace(/(?<=^|\s)\/\/.*|\/\*[^]*?\*\//g, '').replace(/,(?=\s*[)\]}])/g, '');
+  const bare = code.replace(/(?<=^|\s)\/\/.*|\/\*[\s\S]*?\*\//g, '').replace(/,(?=\s*[)\]}])/g, '');
   const tokens = (bare.match(/\w+|\S/g) ?? []).map((token, index) => {
     const escaped = token.replace(/\W/, '\\$&');
     return index > 0 && ')]}'.includes(token) ? `(?:,${gap})?${escaped}` : escaped;

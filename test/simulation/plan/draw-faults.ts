@@ -4,7 +4,7 @@ import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultKind, FaultPlan } from './seed-plan.ts';
 
 /** The constraints for generating faults. */
-export interface FaultField {
+export interface FaultConstraints {
   readonly nodes: readonly string[];
   /** All faults start before this time. */
   readonly spanMs: number;
@@ -52,12 +52,12 @@ export type CommonFault = Exclude<FaultName, 'bit-flip' | 'wipe' | 'restore' | '
 const longMs = 1000;
 
 /** Returns at least ten faults (unless `only` is set), sorted by time and numbered from 1. */
-export function drawFaults(random: SeededRandom, field: FaultField): readonly FaultPlan[] {
+export function drawFaults(random: SeededRandom, field: FaultConstraints): readonly FaultPlan[] {
   return numbered(drawTimed(random, field));
 }
 
 /** Like `drawFaults`, but without IDs. */
-export function drawTimed(random: SeededRandom, field: FaultField): readonly Timed[] {
+export function drawTimed(random: SeededRandom, field: FaultConstraints): readonly Timed[] {
   return new FaultDraw(random, field).draw();
 }
 
@@ -68,7 +68,7 @@ export function numbered(faults: readonly Timed[]): readonly FaultPlan[] {
 
 class FaultDraw {
   readonly #random: SeededRandom;
-  readonly #field: FaultField;
+  readonly #field: FaultConstraints;
   readonly #drawn: Timed[] = [];
   readonly #outages: { readonly node: string; readonly fromMs: number; readonly toMs: number }[] = [];
   /** The only node that may lose synced data. */
@@ -82,7 +82,7 @@ class FaultDraw {
   /** The machines that may lose power, if the seed restricts them. */
   readonly #powerOf: readonly string[];
 
-  constructor(random: SeededRandom, field: FaultField) {
+  constructor(random: SeededRandom, field: FaultConstraints) {
     this.#random = random;
     this.#field = field;
     this.#victim = random.pick(field.nodes);
@@ -111,7 +111,7 @@ class FaultDraw {
     if (loses) this.#drawLosses();
     if (rots) this.#drawRot();
     if (blacksOut) this.#drawBlackout();
-    if (isLonely) this.#drawLoneliness();
+    if (isLonely) this.#drawRepeatedIsolation();
     if (this.#field.buffers) this.#drawPowerCuts();
     const bag = this.#drawKinds();
     while (this.#drawn.length < count) this.#drawn.push(...this.#drawOne(random.pick(bag)));
@@ -151,14 +151,14 @@ class FaultDraw {
       const atMs = random.between(1000, this.#field.spanMs - 500);
       this.#drawn.push({ atMs, kind: 'bit-flip', node: this.#victim, records: random.between(1, 4) });
     }
-    if (random.percent(40)) this.#drawRotAfterAbsence();
+    if (random.percent(40)) this.#drawCorruptionAfterAbsence();
   }
 
   /**
    * Takes a node away for a while, and corrupts the victim's disk when it returns. The victim may be the same node. The repair must
    * then keep writes that only one of the two has. Connections may also break, so that no delayed messages arrive.
    */
-  #drawRotAfterAbsence(): void {
+  #drawCorruptionAfterAbsence(): void {
     const random = this.#random;
     const away = random.percent(50) ? this.#victim : random.pick(this.#others(this.#victim));
     const forMs = random.between(400, 2500);
@@ -177,7 +177,7 @@ class FaultDraw {
    * Isolates a node until it declares its peers failed, and again as soon as it reconnects. It accumulates hints and starts
    * replaying them, but can't finish. Its disk may also be slow, its process may crash, and its connections may break.
    */
-  #drawLoneliness(): void {
+  #drawRepeatedIsolation(): void {
     const random = this.#random;
     const node = random.pick(this.#field.nodes);
     const isSlow = random.percent(50);

@@ -6,7 +6,7 @@
 import type { RarePath } from '../../../src/env/rare-path.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { withMoves } from './address-moves.ts';
-import { drawFaults, type FaultField } from './draw-faults.ts';
+import { drawFaults, type FaultConstraints } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
@@ -47,7 +47,7 @@ const everythingStream = 0x1_0000_0000 * 0x616c;
 /** Earlier seeds keep the plans that detect planted bugs. */
 const firstSeedWithUpdates = 1_000;
 /** Corruption is found by a full scan, at one partition per second. */
-const rottingPartitionsMax = 32;
+const corruptedPartitionsMax = 32;
 
 /** Excludes `register` clients, which don't share their keys. */
 const profiles: readonly Exclude<ClientProfile, 'register'>[] = [
@@ -89,7 +89,7 @@ const stories: readonly PlanProfile[] = [
 ];
 
 /** Weighted toward deletes. */
-const patientProfiles: readonly ClientProfile[] = [
+const longRunProfiles: readonly ClientProfile[] = [
   'deleter',
   'deleter',
   'deleter',
@@ -206,7 +206,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
     disk: drawDisk(random),
     clocks: drawClocks(random, nodes, profile),
     clients: isLong(profile)
-      ? drawPatientClients(random, spanMs, bufferedPercent)
+      ? drawLongRunClients(random, spanMs, bufferedPercent)
       : drawClients(random, spanMs, bufferedPercent),
     faults: changes?.faults ?? drawFaultsOf(random, profile, field),
     rarePaths: isQuiet ? {} : drawRarePaths(random),
@@ -216,7 +216,7 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
     ...(changes !== undefined && { reconfiguration: changes.reconfiguration }),
   };
   const rots = drawnPlan.faults.some(({ kind }) => kind === 'bit-flip');
-  const partitions = rots ? Math.min(drawnPartitions, rottingPartitionsMax) : drawnPartitions;
+  const partitions = rots ? Math.min(drawnPartitions, corruptedPartitionsMax) : drawnPartitions;
   const plan = rots || changes === undefined ? { ...drawnPlan, partitions } : duringChanges(drawnPlan);
   const closing = withClosedEpochs(new SeededRandom(seed + closingStream), plan);
   return withSharedReads(mayHaveUpdaters(closing));
@@ -255,7 +255,11 @@ function duringChanges(plan: SeedPlan): SeedPlan {
   return { ...plan, faults, clients: plan.clients.map((client) => ({ ...client, syncOnePercent: 90 })) };
 }
 
-function drawFaultsOf(random: SeededRandom, profile: PlanProfile, field: FaultField): readonly FaultPlan[] {
+function drawFaultsOf(
+  random: SeededRandom,
+  profile: PlanProfile,
+  field: FaultConstraints,
+): readonly FaultPlan[] {
   switch (profile) {
     case 'addresses':
     case 'mixed':
@@ -371,7 +375,7 @@ function drawClients(
  * Generates clients for a seed that collects tombstones. Most finish early, so their tombstones can age. A few keep returning to
  * recreate keys that may have been collected.
  */
-function drawPatientClients(
+function drawLongRunClients(
   random: SeededRandom,
   spanMs: number,
   bufferedPercent: number | undefined,
@@ -391,7 +395,7 @@ function drawPatientClients(
       name: `c${index + 1}`,
       seed: random.next(),
       operations,
-      profile: random.pick(isLate ? lateProfiles : patientProfiles),
+      profile: random.pick(isLate ? lateProfiles : longRunProfiles),
       pauseMs: Math.max(1, Math.floor((ownSpanMs * random.between(50, 75)) / 100 / operations)),
       keys: own.length > 0 ? own : [random.pick(shared)],
       ...(bufferedPercent !== undefined && { bufferedPercent }),

@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { runCommand } from '../../../tools/command.ts';
-import { exchangeText, type HashRun } from './hash-comparison.ts';
+import { type HashRun, hashComparisonText } from './hash-comparison.ts';
 
 const installMs = 180_000;
 /** The time allowed per seed on a busy machine. */
@@ -65,7 +65,7 @@ async function main(): Promise<number> {
     }
     const paths = [process.execPath, 'path' in other ? other.path : process.execPath];
     const [mine, theirs] = await Promise.all(paths.map((path) => hashesOn(path, first, seeds)));
-    const { text, exitCode } = exchangeText(mine as HashRun, theirs as HashRun, { first, seeds });
+    const { text, exitCode } = hashComparisonText(mine as HashRun, theirs as HashRun, { first, seeds });
     console.log(text);
     return exitCode;
   } finally {

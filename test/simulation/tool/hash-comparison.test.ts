@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { exchangeText, type HashRun } from './hash-comparison.ts';
+import { type HashRun, hashComparisonText } from './hash-comparison.ts';
 
 const [a, b, c] = ['00000000000000aa', '00000000000000bb', '00000000000000cc'];
 
@@ -10,7 +10,7 @@ function run(version: string, ...lines: readonly string[]): HashRun {
 const first = 7;
 
 test('reports equal hashes with both versions', () => {
-  const result = exchangeText(run('v24.1.0', `7 ${a}`, `8 ${b}`), run('v22.1.0', `7 ${a}`, `8 ${b}`), {
+  const result = hashComparisonText(run('v24.1.0', `7 ${a}`, `8 ${b}`), run('v22.1.0', `7 ${a}`, `8 ${b}`), {
     first,
     seeds: 2,
   });
@@ -18,7 +18,7 @@ test('reports equal hashes with both versions', () => {
 });
 
 test('lists only the seeds that differ', () => {
-  const { text, exitCode } = exchangeText(
+  const { text, exitCode } = hashComparisonText(
     run('v24.1.0', `7 ${a}`, `8 ${b}`),
     run('v22.1.0', `7 ${a}`, `8 ${c}`),
     { first, seeds: 2 },
@@ -31,7 +31,7 @@ test.each([
   ['the first', [] as const, [`7 ${a}`] as const, 'v24.1.0'],
   ['the second', [`7 ${a}`] as const, ['Segmentation fault'] as const, 'v22.1.0'],
 ])('fails if a process did not run: %s', (_, ones, others, version) => {
-  const { text, exitCode } = exchangeText(run('v24.1.0', ...ones), run('v22.1.0', ...others), {
+  const { text, exitCode } = hashComparisonText(run('v24.1.0', ...ones), run('v22.1.0', ...others), {
     first,
     seeds: 1,
   });
@@ -40,6 +40,9 @@ test.each([
 });
 
 test('a seed that crashes only one process differs', () => {
-  const { exitCode } = exchangeText(run('v24.1.0', `7 ${a}`), run('v22.1.0', '7 -'), { first, seeds: 1 });
+  const { exitCode } = hashComparisonText(run('v24.1.0', `7 ${a}`), run('v22.1.0', '7 -'), {
+    first,
+    seeds: 1,
+  });
   expect(exitCode).toBe(1);
 });

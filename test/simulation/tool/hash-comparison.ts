@@ -10,7 +10,7 @@ export interface HashRun {
 }
 
 /** Returns a report and an exit code: 0 if equal, 1 if different, and 2 if there is nothing to compare. */
-export function exchangeText(
+export function hashComparisonText(
   one: HashRun,
   other: HashRun,
   { first, seeds }: { readonly first: number; readonly seeds: number },

@@ -181,7 +181,7 @@ export class Cluster {
         disks,
         replicasOf: (bucket, key) => this.#placeOf(bucket, key).homes,
         ...known,
-        clockErrorMsMax: () => this.#hastyMs,
+        clockErrorMsMax: () => this.#fastestClockErrorMs,
       },
       { graceMs: this.#graceMs ?? dayMs, microsAtZero: epochMicros },
     );
@@ -316,7 +316,7 @@ export class Cluster {
   }
 
   /** The largest clock error of the whole run. */
-  get #hastyMs(): number {
+  get #fastestClockErrorMs(): number {
     return Math.max(this.#clockErrorMsEver, this.clockErrorMsMax);
   }
 
@@ -408,7 +408,7 @@ export class Cluster {
   /** Returns when the fastest clock considers a record that died at `sinceMicros` old enough to collect. */
   #mayGoMs(sinceMicros: number): number {
     const deadMs = (sinceMicros - epochMicros) / 1_000;
-    return deadMs + (this.#graceMs ?? dayMs) - this.#hastyMs - hybridAheadMs;
+    return deadMs + (this.#graceMs ?? dayMs) - this.#fastestClockErrorMs - hybridAheadMs;
   }
 
   /** Returns true if the tombstone is old enough to collect according to any clock. */

@@ -145,8 +145,8 @@ export class CollectionObserver {
       violate(`it holds live values: ${dotsOf(removed)}`);
       return;
     }
-    const hastyMs = nowMs + this.#deps.clockErrorMsMax() + hybridAheadMs;
-    const deadMs = hastyMs - (since - microsAtZero) / 1_000;
+    const fastestClockErrorMs = nowMs + this.#deps.clockErrorMsMax() + hybridAheadMs;
+    const deadMs = fastestClockErrorMs - (since - microsAtZero) / 1_000;
     if (deadMs < graceMs)
       violate(`it had been dead for at most ${Math.round(deadMs)} ms, but the grace period is ${graceMs} ms`);
     const storedAtMs = this.#heldBy(node).get(latin1(engineKey))?.sinceMs;
@@ -203,8 +203,8 @@ export class CollectionObserver {
     const since = deadSinceMicros(versions);
     if (since === undefined) return true;
     const { graceMs, microsAtZero } = this.#options;
-    const hastyMs = this.#deps.nowMs() + this.#deps.clockErrorMsMax() + hybridAheadMs;
-    return hastyMs - (since - microsAtZero) / 1_000 < graceMs;
+    const fastestClockErrorMs = this.#deps.nowMs() + this.#deps.clockErrorMsMax() + hybridAheadMs;
+    return fastestClockErrorMs - (since - microsAtZero) / 1_000 < graceMs;
   }
 
   #lookAtOthers(

@@ -99,7 +99,7 @@ export class FaultInjector {
    * Returns a filter for the records that may be corrupted. A sole copy stays corrupt for half the grace period, which outlasts
    * most runs.
    */
-  #mayRotOn(node: string): (engineKey: Uint8Array) => boolean {
+  #mayCorruptOn(node: string): (engineKey: Uint8Array) => boolean {
     if (this.#givesUpCorruption) return () => true;
     const elsewhere = new Set<string>();
     for (const [other, { disk }] of this.#processes)
@@ -180,7 +180,7 @@ export class FaultInjector {
       }
       case 'bit-flip': {
         const { disk } = this.#process(fault.node);
-        const keys = disk.flipBits(fault.records, keyPrefix.record, this.#mayRotOn(fault.node));
+        const keys = disk.flipBits(fault.records, keyPrefix.record, this.#mayCorruptOn(fault.node));
         if (keys.length > 0) this.#lost(fault.node, 'records', new Set(keys));
         break;
       }

@@ -53,8 +53,8 @@ async function load(commit: string): Promise<NodeProgram> {
     module('src/storage/engine.ts'),
     module('src/env/network.ts'),
   ]);
-  tellByName(engine['EngineError'] as unknown as ErrorClass);
-  tellByName(network['NetworkError'] as unknown as ErrorClass);
+  matchErrorsByName(engine['EngineError'] as unknown as ErrorClass);
+  matchErrorsByName(network['NetworkError'] as unknown as ErrorClass);
   const released = node['Node'] as unknown as typeof Node;
   return {
     name: `the release at ${commit.slice(0, 8)}`,
@@ -68,7 +68,7 @@ async function load(commit: string): Promise<NodeProgram> {
 type ErrorClass = abstract new (...args: never) => Error;
 
 /** Makes the release recognize errors from the simulated disk and network, which use this checkout's classes. */
-function tellByName(errorClass: ErrorClass): void {
+function matchErrorsByName(errorClass: ErrorClass): void {
   const { name } = errorClass;
   Object.defineProperty(errorClass, Symbol.hasInstance, {
     value: (error: unknown) => error instanceof Error && error.name === name,

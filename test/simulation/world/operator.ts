@@ -107,7 +107,7 @@ export class Operator {
       default: {
         if (act.kind === 'add') this.#deps.turnOn(act.node);
         if (act.kind === 'replace') this.#deps.turnOn(act.by);
-        const planned = await connection.planChange(wishOf(act), { timeoutMs });
+        const planned = await connection.planChange(changeRequestOf(act), { timeoutMs });
         if (this.#hasFailed(`plan to ${name}`, planned) || planned.kind === 'failed') {
           // The change in progress may be waiting for the lost node.
           if (act.kind === 'replace' && act.lost && this.#waitsFor.includes(`${act.node} cannot be reached`))
@@ -155,7 +155,7 @@ export class Operator {
 const alreadyExists = 6;
 const failedPrecondition = 9;
 
-function wishOf(act: OperatorAct): PlanChangeRequest {
+function changeRequestOf(act: OperatorAct): PlanChangeRequest {
   const nothing: PlanChangeRequest = { add: [], remove: [], replace: [], weights: {}, zones: {}, lost: [] };
   switch (act.kind) {
     case 'add':

@@ -24,7 +24,7 @@ import type { EventOwner } from '../kernel/scheduler.ts';
 import { concerning } from '../kernel/trace.ts';
 import type { DiskWeather } from '../plan/seed-plan.ts';
 import { type DiskCopy, DiskState } from './disk-state.ts';
-import { type DiskDoor, type DiskTask, SimulatedEngine, type WriteTask } from './simulated-engine.ts';
+import { type DiskInterface, type DiskTask, SimulatedEngine, type WriteTask } from './simulated-engine.ts';
 import { eventKind, type World } from './world.ts';
 
 export type { DiskCopy } from './disk-state.ts';
@@ -281,7 +281,7 @@ export class SimulatedDisk {
     });
   }
 
-  readonly #door: DiskDoor = {
+  readonly #door: DiskInterface = {
     perform: (task, owner, over) => this.#perform(task, owner, over),
     get: (key) => {
       if (this.#failReadsPercent > 0 && this.#random.percent(this.#failReadsPercent)) {

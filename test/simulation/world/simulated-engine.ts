@@ -31,7 +31,7 @@ interface FlushTask {
 }
 
 /** The engine's interface to its disk. */
-export interface DiskDoor {
+export interface DiskInterface {
   /** Runs the task in virtual time, then calls `over` in one of the owner's events, with the error if it failed. */
   perform(task: DiskTask, owner: EventOwner, over: (failure: unknown) => void): void;
   get(key: Uint8Array): Uint8Array | undefined;
@@ -52,7 +52,7 @@ export class SimulatedEngine implements StorageEngine {
   readonly tailDropped: boolean;
   readonly mark: DirectoryMark;
   readonly owner: EventOwner;
-  readonly #disk: DiskDoor;
+  readonly #disk: DiskInterface;
   readonly #path: string;
   readonly #state: FailStop;
   /** The first task is in progress. */
@@ -60,7 +60,7 @@ export class SimulatedEngine implements StorageEngine {
   #idleListeners: (() => void)[] = [];
   #dead = false;
 
-  constructor(disk: DiskDoor, owner: EventOwner, options: SimulatedEngineOptions) {
+  constructor(disk: DiskInterface, owner: EventOwner, options: SimulatedEngineOptions) {
     this.#disk = disk;
     this.owner = owner;
     this.kind = options.kind;

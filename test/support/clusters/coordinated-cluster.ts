@@ -139,7 +139,7 @@ export class CoordinatedCluster {
         },
         siblingAlarm: { noticed: () => this.siblingAlarms++ },
         repairThrottle: unthrottled,
-        giveUpCorrupt: () => this.givenUp++,
+        discardCorrupt: () => this.givenUp++,
       },
       {
         hedgeFactor: options.hedgeFactor ?? 0,
@@ -196,7 +196,7 @@ export class CoordinatedCluster {
       handoff: 'strict',
       deadlineMs: this.env.clock.monotonicMs() + timeoutMs,
       encodeForwarded: () => new Uint8Array(1),
-      passedOnUnder: undefined,
+      forwardedUnder: undefined,
       ...more,
     });
   }

@@ -87,7 +87,7 @@ export function mismatch(
 ): string | undefined {
   if (expected.length === 0) return output.trim() === '' ? undefined : 'expected no output';
   const text = expected.join('\n');
-  if (text.startsWith('{') && text.endsWith('}') && !text.includes(' is a message:')) {
+  if (text.startsWith('{') && text.endsWith('}')) {
     return jsonMismatch(text, output, bindings);
   }
   return linesMismatch(expected, output.trimEnd().split('\n'), bindings);

@@ -33,12 +33,12 @@ import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import type {
   Administration,
   ChangePlan,
-  ChangeWish,
+  ChangeSpec,
   ClusterStatus,
   DecidedMap,
   ObservedChange,
   RecoveredCluster,
-  RecoveryWish,
+  RecoveryRequest,
   Rejection,
 } from '../../../src/reconfiguration/admin/administration.ts';
 
@@ -55,7 +55,7 @@ const portsOf = (index: number) => ({
 /** Has members n1, n2 and n3, with 64 partitions and three replicas. Nodes n4 and n5 are waiting to join. */
 export class FakeAdministration implements Administration {
   readonly layout: ClusterLayout;
-  readonly wishes: ChangeWish[] = [];
+  readonly wishes: ChangeSpec[] = [];
   /** The rejection to return from the next call. */
   refusal: Rejection | undefined;
   change: ObservedChange | undefined;
@@ -79,7 +79,7 @@ export class FakeAdministration implements Administration {
     this.layout = new ClusterLayout({ ...config, members: config.members.slice(0, 3) }, hash64);
   }
 
-  async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {
+  async plan(wish: ChangeSpec): Promise<ChangePlan | Rejection> {
     this.wishes.push(wish);
     if (this.refusal !== undefined) return this.refusal;
     const waiting = (id: NodeId): MapMember => this.#waiting.find((node) => node.id === id) as MapMember;
@@ -115,7 +115,7 @@ export class FakeAdministration implements Administration {
     return this.decide(this.layout.map.present, undefined);
   }
 
-  async recover({ lost = [], confirm }: RecoveryWish): Promise<RecoveredCluster | Rejection> {
+  async recover({ lost = [], confirm }: RecoveryRequest): Promise<RecoveredCluster | Rejection> {
     if (this.refusal !== undefined) return this.refusal;
     this.lost = lost;
     const { map, hash64 } = this.layout;

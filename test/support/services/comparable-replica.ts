@@ -19,12 +19,8 @@ import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { type Hello, ReplicaError_Kind } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { encodeCalls, encodeReplies } from '../../../src/peer-link/call-frames.ts';
-import {
-  type CallBody,
-  type CallOutcome,
-  type ReplyBody,
-  replicaError,
-} from '../../../src/peer-link/peer-calls.ts';
+import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
+import { type CallBody, type ReplyBody, replicaError } from '../../../src/peer-link/peer-calls.ts';
 import type { PeerCallHandler, PeerCallHandlers, PeerResponse } from '../../../src/peer-link/served-calls.ts';
 import { exchangeCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
 import type { ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';

@@ -15,9 +15,9 @@ import { decide } from '../../../src/core/causality/coordinated-update.ts';
 import {
   clockReaches,
   contextOf,
+  siblingsIncluding,
   type VersionedRecord,
   versionOfRequest,
-  versionsBeside,
 } from '../../../src/core/causality/record.ts';
 import { OperationError } from '../../../src/core/coordinator/failure.ts';
 import { failureOfWrite } from '../../../src/core/coordinator/write-outcome.ts';
@@ -89,7 +89,7 @@ export class MemoryCoordination implements Coordination {
       kind: 'written',
       dot: decision.dot,
       context: contextOf(decision.record),
-      versionsHeld: versionsBeside(decision.record, decision.dot),
+      versionsHeld: siblingsIncluding(decision.record, decision.dot),
       state: decision.record.state,
       report: {
         achieved: operation.strength,

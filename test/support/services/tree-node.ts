@@ -183,7 +183,7 @@ export class TreeNode {
   /** Returns the leaves of all shared partitions as text, for each replication factor. */
   leaves(): ReadonlyMap<string, string> {
     const all = new Map<string, string>();
-    for (const replication of this.trees.replications) {
+    for (const replication of this.trees.ownerClasses) {
       for (const peer of peers) {
         const shared = this.trees.sharedPartitions(peer, stableOwnerClass(replication), 'held');
         const bytes = this.trees.hashes(peer, stableOwnerClass(replication), 'held', 3, shared);
@@ -201,7 +201,7 @@ export class TreeNode {
   /** Computes the same leaves as `leaves` from a full disk scan. */
   async leavesOnDisk(): Promise<ReadonlyMap<string, string>> {
     const all = new Map<string, string>();
-    for (const replication of this.trees.replications) {
+    for (const replication of this.trees.ownerClasses) {
       for (const partition of this.#layout.heldPartitions(replication, self)) {
         const leaves = await this.#leavesOf(partition, replication);
         all.set(`${replication}/${partition}`, leavesText(leaves));

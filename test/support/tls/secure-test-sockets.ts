@@ -1,4 +1,4 @@
-import { impostorProblem } from '../../../src/core/tls/node-name.ts';
+import { nodeNameProblem } from '../../../src/core/tls/node-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { PeerSockets } from '../../../src/peer-link/peer-sockets.ts';
@@ -45,7 +45,7 @@ export async function secureTestSockets({
     {
       tls: peers === 'required' ? 'required' : 'optional',
       certificates: 'required',
-      problemOf: (caller) => impostorProblem(caller, undefined, names),
+      problemOf: (caller) => nodeNameProblem(caller, undefined, names),
       advice: { plainText: 'set tls.peers', noCertificate: 'set tls.certificate' },
       protocol: 'h2',
       handshakesMax: 100,

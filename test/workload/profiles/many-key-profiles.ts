@@ -28,7 +28,7 @@ const batchAttemptsMax = 3;
 export async function batcherTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   if (await resolveOne(calls)) return;
-  const keys = drawKeys(calls);
+  const keys = sampleStoreKeys(calls);
   if (random.percent(40)) {
     const { known: _, ...options } = drawRead(calls, keys[0] as KnownKey);
     await calls.batchRead(keys, options, pickNode(calls));
@@ -80,7 +80,7 @@ function isFailed(reply: Reply): reply is Extract<Reply, { kind: 'failed' }> {
 export async function streamerTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   if (await resolveOne(calls)) return;
-  const intended = drawKeys(calls).map((known) => streamed(calls, known));
+  const intended = sampleStoreKeys(calls).map((known) => streamed(calls, known));
   const ownTimeouts = intended.map(() => random.percent(40));
   const through: ClientTransport = pickNode(calls);
   await calls.pipeline(intended, ownTimeouts, drawTimeoutMs(random), through);
@@ -108,7 +108,7 @@ function streamed(calls: ClientCalls, known: KnownKey): IntendedRead | IntendedW
 }
 
 /** Picks keys with replacement, up to the client's remaining operations. */
-function drawKeys(calls: ClientCalls): KnownKey[] {
+function sampleStoreKeys(calls: ClientCalls): KnownKey[] {
   const count = Math.max(1, Math.min(calls.random.between(2, itemsMax), calls.remaining));
   return Array.from({ length: count }, () => pickKey(calls));
 }

@@ -44,7 +44,7 @@ export async function mergerTurn(calls: ClientCalls): Promise<void> {
   const context = behind ?? (read.kind === 'done' ? read.context : known.latest);
   // Simulate think time.
   if (random.percent(30)) await calls.pause(random.between(1, 40));
-  const again = await writeAnew(calls, known, context);
+  const again = await writeAsNewRequest(calls, known, context);
   // Continue from the context in the write's response.
   if (again.kind === 'done' && random.percent(25)) {
     await calls.write(drawWrite(calls, known, { causality: withContext(again.context) }), pickNode(calls));
@@ -52,7 +52,7 @@ export async function mergerTurn(calls: ClientCalls): Promise<void> {
 }
 
 /** Sends a put without a request ID. After a transient rejection, it tries once more as a new write. */
-async function writeAnew(
+async function writeAsNewRequest(
   calls: ClientCalls,
   known: KnownKey,
   context: HeldContext | undefined,

@@ -18,13 +18,13 @@ const contextPercent = 50;
 const attemptsMax = 4;
 
 /** A key that gets deleted and expires. Only the generic record checks apply to it. */
-export const fleetingKey = 'fleeting';
+export const expiringKey = 'fleeting';
 
 export async function updaterTurn(calls: ClientCalls): Promise<void> {
   const { random } = calls;
   const known = pickKey(calls);
   const through = pickNode(calls);
-  if (known.name.key === fleetingKey) {
+  if (known.name.key === expiringKey) {
     await fleetingTurn(calls, known);
     return;
   }

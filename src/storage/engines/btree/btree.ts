@@ -31,7 +31,7 @@ const mapBytes = 2 ** 40;
 const keyLengthMax = 1978;
 
 /** The number of entries and ranges to read before yielding to other work. */
-const looksPerTurn = 64;
+const readsPerYield = 64;
 
 /** Verifies and opens the LMDB database in `path`/btree. Throws EngineError. */
 export async function openBtreeEngine(
@@ -152,12 +152,12 @@ class BtreeEngine implements StorageEngine {
         let [start, isWhole] = [from, false];
         while (!isWhole) {
           // Don't keep a cursor open across a yield, because the engine may be closed in the meantime.
-          const read = this.#lmdb.getRange({ start, end: to, limit: looksPerTurn, transaction });
+          const read = this.#lmdb.getRange({ start, end: to, limit: readsPerYield, transaction });
           const entries = [...read].map(({ key, value }) => [key, value] as const);
           if (entries.length > 0) blocks.push({ at, entries });
-          isWhole = entries.length < looksPerTurn;
+          isWhole = entries.length < readsPerYield;
           looked += 1 + entries.length;
-          if (looked < looksPerTurn) continue;
+          if (looked < readsPerYield) continue;
           yield blocks;
           this.#state.check();
           [blocks, looked] = [[], 0];
