@@ -109,7 +109,7 @@ type HostFlags = ServerFlags & { readonly nodes?: string };
 async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean): Promise<number> {
   tuneGarbageCollection();
   const { log } = nodeLog;
-  const { Node, StartAbortedError: StartAbortedError } = await import('../../node/node.ts');
+  const { Node, StartAbortedError } = await import('../../node/node.ts');
   const ending = nextEnding(log, exitWithParent);
   let node: NodeType;
   try {

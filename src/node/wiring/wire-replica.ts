@@ -76,7 +76,7 @@ export async function wireReplica(
     isWalked: (partition) => trees.isWalked(partition),
   };
   const closing = wireEpochClosing(foundation, store, config, overrides);
-  const { dataTypes, groups } = onDemandFormats(foundation, store);
+  const formats = onDemandFormats(foundation, store);
   const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
   const replica = new Replica(
     {
@@ -87,7 +87,7 @@ export async function wireReplica(
       clock,
       requests: requestMemory(foundation),
       closeEpochs: (record) => closing.close(record),
-      hasStates: () => dataTypes.isOpen,
+      hasStates: () => formats.dataTypes.isOpen,
       isFull: (bucket) => storedBytes.isFull(bucket),
       wallMicros,
       serving: () => layout.serving,
@@ -163,8 +163,7 @@ export async function wireReplica(
     lateWrites,
     closing,
     storedBytes,
-    dataTypes,
-    groups,
+    ...formats,
     followers,
   };
 }
