@@ -42,7 +42,7 @@ export interface BackgroundClassView {
 
 /** The load sampling interval. It's short enough to react to a burst, and its cost is negligible. */
 const measureMs = 100;
-/** The rate multiplier for scans and tree rebuilds. They only read sequentially, so a key costs far less than in a repair. */
+/** The rate multiplier for scans and tree rebuilds. They only read sequentially, which costs far less per key than a repair. */
 const readingFactor = 20;
 
 export class BackgroundWork implements BackgroundService {
@@ -143,7 +143,7 @@ class ClassThrottle implements Throttle {
   readonly #full: { readonly keysPerSecond: number; readonly bytesPerSecond: number };
   readonly #keys: TokenBucket;
   readonly #bytes: TokenBucket;
-  /** Bounded by the number of background loops, because each awaits one `take` at a time. */
+  /** The queue is bounded by the number of background loops, because each loop awaits one `take` at a time. */
   #waiters: Waiter[] = [];
   #timer: Timer | undefined;
   #stopped = false;
@@ -178,7 +178,7 @@ class ClassThrottle implements Throttle {
     const nowMs = this.#env.clock.monotonicMs();
     this.#keys.setRate(share * this.#full.keysPerSecond, nowMs);
     this.#bytes.setRate(share * this.#full.bytesPerSecond, nowMs);
-    // Recompute the wait. One that was computed at the minimum rate could last long after the load has dropped.
+    // Recompute the wait. A wait that was computed at the minimum rate could last long after the load has dropped.
     if (this.#waiters.length > 0) this.#serve();
   }
 

@@ -21,11 +21,13 @@ export interface EpochClosingDependencies {
 export interface EpochClosingOptions {
   /** The longest time that a message can be in flight. See `tombstones.grace_ms`. */
   readonly graceMs: number;
-  /** The minimum number of entries at which compacting a clock is worth a new storage format and an extra write. */
+  /**
+   * The number of entries at which a clock counts as long. Compacting shorter clocks isn't worth a new format and an extra write.
+   */
   readonly longClock: number;
 }
 
-/** The default of `EpochClosingOptions.longClock`. A clock with 16 entries adds about 170 bytes to each context. */
+/** The default for `EpochClosingOptions.longClock`. A clock with 16 entries adds about 170 bytes to each context. */
 export const longClock = 16;
 
 export class EpochClosing {
@@ -58,7 +60,7 @@ export class EpochClosing {
     return { replica, newestEpoch: newest.epoch, keepsHints: hints.bytes > 0 };
   }
 
-  /** Whether compaction needs an exchange with the peer, even if they share no partitions. */
+  /** Whether compaction needs an exchange with the peer, even if the two nodes share no partitions. */
   waitsFor(peer: NodeId): boolean {
     const { layout, identity } = this.#deps;
     return layout.step === undefined && this.#history.waitsFor(peer, identity.running.now());
@@ -72,7 +74,9 @@ export class EpochClosing {
     this.#advance();
   }
 
-  /** Resets the known history. A new cluster map may bring keys with unknown history, and a corrupt record may have lost some. */
+  /**
+   * Resets the known history. A new cluster map may bring in keys with unknown history, and a corrupt record may have lost writes.
+   */
   resetHistory(): void {
     this.#history = new CompleteHistory(this.#options);
   }

@@ -36,7 +36,7 @@ interface RepairCounters extends Record<string, number> {
 
 /** The progress reporting interval. */
 const reportMs = 200;
-/** How long to wait for a node that has just started to build its trees. */
+/** How long to wait for a recently started node to finish building its trees. */
 const readyWaitMs = 30_000;
 const readyPauseMs = 200;
 

@@ -11,8 +11,8 @@ export const backgroundClasses: readonly BackgroundClass[] = ['urgent', 'compari
 export interface Throttle {
   /**
    * Resolves when the caller may process this many keys and bytes (read, sent or written). Serves callers in order and never
-   * rejects. A cost above one second's rate is also granted, and delays later callers. Once the throttle is stopped, this resolves
-   * immediately so that loops can exit.
+   * rejects. A request for more than one second's worth of tokens is also granted, and delays later callers. Once the throttle is
+   * stopped, this resolves immediately so that loops can exit.
    */
   take(keys: number, bytes: number): Promise<void>;
 }

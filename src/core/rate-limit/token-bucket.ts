@@ -11,7 +11,7 @@ import { assert } from '../assert.ts';
 export interface TokenBucketOptions {
   /** Must be greater than 0. */
   readonly ratePerSecond: number;
-  /** The capacity, in seconds of the rate. Defaults to 0.1. */
+  /** The capacity, expressed as the number of seconds' worth of tokens. Defaults to 0.1. */
   readonly burstSeconds?: number;
 }
 
@@ -49,7 +49,7 @@ export class TokenBucket {
     this.#level -= amount;
   }
 
-  /** Returns the milliseconds until the next charge is allowed, or 0 if it already is. */
+  /** Returns the milliseconds until the next charge is allowed, or 0 if a charge is allowed now. */
   waitMs(nowMs: number): number {
     this.#fill(nowMs);
     // Round up and ignore floating-point residue. Otherwise a waiter could keep waking slightly too early.

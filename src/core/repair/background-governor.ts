@@ -28,12 +28,13 @@ export interface BackgroundGovernorOptions {
   /** The minimum share, above 0. Defaults to 0.05, because starving background work is worse than slowing requests. */
   readonly shareMin?: number;
   /**
-   * The fraction of the admission limit that counts as full load. Defaults to 0.25, since the limit far exceeds a node's capacity.
+   * The fraction of the admission limit that counts as full load. Defaults to 0.25, because a node saturates long before it reaches
+   * that limit.
    */
   readonly requestsFullLoad?: number;
   /** The largest event-loop delay that counts as idle. Defaults to 3, so that a slice of background work isn't seen as load. */
   readonly delayMsIdle?: number;
-  /** The event-loop delay that counts as full load. Defaults to 25. Each request pays this delay several times. */
+  /** The event-loop delay that counts as full load. Defaults to 25, because each request incurs this delay several times. */
   readonly delayMsFull?: number;
   /** The half-life of the load's decay. Defaults to 1,000. */
   readonly halfLifeMs?: number;
@@ -47,7 +48,7 @@ const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly
   rebuild: { from: 0, to: 0.5 },
 };
 
-/** The load that a class with waiting work adds for all lower-priority classes, so that they yield to it. */
+/** The extra load that lower-priority classes see while a class has work waiting. It makes them yield to that class. */
 const loadOfWaiting = 0.3;
 
 export class BackgroundGovernor {

@@ -1,17 +1,17 @@
 /**
- * Tracks, for each store, the epochs whose writes this node has provably all seen. Vector clock compaction (closed-epochs.ts) needs
- * this proof. Without it, an unseen write would be mistaken for a known one and dropped.
+ * Tracks, for each store, the epochs for which this node has provably seen every write. Vector clock compaction (closed-epochs.ts)
+ * needs this proof. Without it, an unseen write would be mistaken for a known one and dropped.
  *
  * A cycle starts by recording each store's newest epoch. Opening an epoch for a key ends the store's earlier epochs for that key,
- * so all their writes already exist in a record, a hint or a message. Three steps follow, each covering all peers:
+ * so every write from those epochs already exists in a record, a hint or a message. Three steps follow, each covering all peers:
  *
  *   messages  A grace period passes, so earlier messages have arrived or never will.
  *   hints     An exchange with each peer succeeds, and the peer has no hints left.
- *   records   A second exchange with each peer, started after all of those, succeeds. It fetches writes that hints
+ *   records   A second exchange with each peer, started after the hints step, succeeds. It fetches writes that hints
  *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
- * The cycle then repeats. The state is in memory, and is valid only for one cluster map and a store that has lost nothing. A
- * restart, a corrupt record or a new map resets it. All times are this store's running time.
+ * The cycle then repeats. The state is in memory, and is valid only for one cluster map and only while the store loses no data. A
+ * restart, a corrupt record or a new map resets it. All times are in this store's running time.
  */
 
 import { lastEpoch } from '../causality/closed-epochs.ts';
@@ -40,9 +40,9 @@ interface Wait {
   readonly compared: ReadonlySet<string>;
 }
 
-/** The bound for a store that its node no longer has. Its newest epoch stays open, because the store might return and resume. */
+/** The epoch limit for a store that its node has replaced. The newest epoch stays open, because the store might come back. */
 const allButTheNewest = lastEpoch - 1;
-/** Unknown stores beyond this limit are recorded later. */
+/** The maximum number of unknown stores tracked at once. Any others are recorded later. */
 const unknownMax = 10_000;
 
 export class CompleteHistory {
@@ -120,7 +120,7 @@ export class CompleteHistory {
       const isBack = epoch === allButTheNewest && this.#newest.get(replica) !== allButTheNewest;
       if (epoch > (this.#complete.get(replica) ?? 0) && !isBack) this.#complete.set(replica, epoch);
     }
-    // Every member has reported its store since these IDs were first seen, so they are gone.
+    // Every member has reported its store since these IDs were first seen, so the stores that are still unknown are gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
     this.#begin(nowMs, lost);

@@ -17,7 +17,7 @@ import { type TreeLevel, treeHashBytes } from './merkle-tree.ts';
 export interface TreeShape {
   /** The number of shared partitions, at least 1. */
   readonly partitions: number;
-  /** The number of partitions under each level 1 node, except the last. */
+  /** The number of partitions under each level 1 node. The last node may have fewer. */
   readonly groupSize: number;
   /** The number of leaves per partition. */
   readonly leaves: number;
@@ -30,7 +30,7 @@ export type ExchangeStep =
   | { readonly kind: 'differ'; readonly partition: number; readonly leaves: readonly number[] }
   | { readonly kind: 'done' };
 
-/** The most parents per request. With 64 children each, a response is at most 32 KiB. */
+/** The maximum number of parents per request. With 64 children each, a response is at most 32 KiB. */
 export const parentsMax = 64;
 
 type Ask = Extract<ExchangeStep, { kind: 'ask' }>;
@@ -72,8 +72,8 @@ export class Exchange {
   }
 
   /**
-   * Takes both responses to the pending request, each the concatenated child hashes of all parents. Returns false if either has the
-   * wrong length, which ends the walk.
+   * Takes both sides' responses to the pending request. Each response is the concatenation of all parents' child hashes. Returns
+   * false if either has the wrong length, which ends the walk.
    */
   told(own: Uint8Array, theirs: Uint8Array): boolean {
     const asked = this.#asked;
@@ -155,7 +155,7 @@ export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean 
   return change?.step === 'copy' || change?.step === 'both';
 }
 
-/** Whether an exchange must give a node this node's Paxos promises, because that node may vote in its place or alongside it. */
+/** Whether an exchange must send this node's Paxos promises to `node`, which may come to vote alongside or instead of this node. */
 export function needsPromises(map: Pick<ClusterMap, 'voters' | 'change'>, node: NodeId): boolean {
   return map.voters !== undefined && (isAwaitingVote(map, node) || isTransferring(map));
 }

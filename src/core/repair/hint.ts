@@ -3,7 +3,7 @@
 import type { ClusterMap, PartitionOwners } from '../cluster-map/cluster-map.ts';
 import type { NodeId } from '../identity.ts';
 
-/** The result of storing a hint: it's on disk, or the node has no room and definitely stored nothing. */
+/** The result of storing a hint: either the hint is on disk, or the node has no room and definitely stored nothing. */
 export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
 
 type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;
@@ -14,8 +14,9 @@ export function isLeaving({ present, change }: ChangingMap, self: NodeId): boole
 }
 
 /**
- * The lost members whose hints go to other nodes. In the cleanup phase, a lost member that is still a replica has yet to be
- * replaced. Its hints count as acknowledged copies, so they wait for the replacement unless this node is leaving.
+ * Returns the lost members whose hints are redirected to other nodes. In the cleanup phase, a lost member that is still a replica
+ * has yet to be replaced. The hints for that member count as acknowledged copies, so this node keeps them for the replacement
+ * unless it is leaving.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
   if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
@@ -47,13 +48,14 @@ export interface HintMarks {
   readonly receiverMark: number;
   /** A hint from before this watermark may be older than tombstones that the store has collected in the key's partition. */
   readonly collectedMark: number;
-  /** The watermark at which the store was created. */
+  /** The watermark that the store had when it was created. */
   readonly bornMark: number;
 }
 
 /**
- * Whether a store must reject a hint, because it might bring back a deleted value. `outlivesCollected` says whether the hint is
- * provably newer than all collected tombstones. It decodes the record, so it's called only if the watermarks don't decide.
+ * Whether a store must reject a hint, because the hint might resurrect a deleted value. `outlivesCollected` says whether the hint
+ * is provably newer than all collected tombstones. That callback decodes the record, so it runs only if the watermarks are
+ * inconclusive.
  */
 export function isHintOutdated(
   { receiverMark, collectedMark, bornMark }: HintMarks,

@@ -21,7 +21,7 @@ export const leavesPerPartition = 64;
 export const partitionsPerGroup = 64;
 /** The size of a hash on the wire and on disk, where it is big-endian. */
 export const treeHashBytes = 8;
-/** The most parents that one request may name. */
+/** The maximum number of parents in one request. */
 export const treeParentsMax = 1_024;
 
 /** 0: the root. 1: groups of partitions. 2: the partitions of groups. 3: the leaves of partitions. */
@@ -65,7 +65,7 @@ function finish(hash: number): number {
   return (mixed ^ (mixed >>> 16)) >>> 0;
 }
 
-/** Two words a leaf, high before low. */
+/** Each leaf takes two 32-bit words, the high word first. */
 const wordsPerPartition = 2 * leavesPerPartition;
 
 /**
@@ -110,7 +110,7 @@ export class TreeTable {
   }
 
   /**
-   * Returns the combined hash of the partitions. `slotOf` maps each partition to its slot, or to a negative number if it's empty.
+   * Returns the combined hash of the partitions. `slotOf` maps each partition to its slot, or to a negative number if it has none.
    */
   hashOfAll(partitions: readonly PartitionId[], slotOf: Int32Array): TreeHash {
     const hashes = this.#partitions;

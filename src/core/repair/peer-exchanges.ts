@@ -1,36 +1,37 @@
 /**
  * Tracks the successful exchanges with one other replica, for tombstone collection. An exchange proves that everything this node
- * had at its start was durable on the peer at its end. It then goes through these stages:
+ * had when the exchange started was durable on the peer when it ended. An exchange then goes through these stages:
  *
  *   ended      Records that arrived before the exchange started are confirmed.
  *   mature     One grace period later, all messages and valid hints from before its end have arrived or expired.
- *   relied on  The fence for the peer's store is durable (store-fence.ts), so those records are collectable.
+ *   relied on  The fence for the peer's store is durable (store-fence.ts), so the confirmed records are collectable.
  *   settled    An eighth of the grace period later, those records are deletable.
  *
- * Retained exchanges are at least a sixteenth of the grace period apart, which bounds the list at any exchange interval. All times
- * are this store's running time.
+ * Retained exchanges are at least a sixteenth of the grace period apart, which bounds the list however often exchanges run. All
+ * times are in this store's running time.
  *
  * The proof holds only if the peer's store isn't rolled back. Every handshake checks `stillHolds` and discards invalidated
- * exchanges. Exchanges that are already relied on stay, because their fence rejects the handshake instead.
+ * exchanges. Exchanges that are already relied on are kept, because their fences cause the handshake to be rejected instead.
  */
 
 import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
 
 /** A successful exchange. */
 export interface EndedExchange {
-  /** A time before the first hash was read. Every relevant record had reached the disk by then. */
+  /** A time before the first hash was read. Every record that arrived earlier was on disk when that hash was read. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
   /** The peer process that served the whole exchange. */
   readonly process: StoreProcess;
-  /** The peer's durable watermark at the end, stored after all the compared data. */
+  /** The peer's durable watermark at the end of the exchange. The peer persisted it after all the compared data. */
   readonly peerMark: number;
 }
 
 /** An exchange that is waiting out the grace period. */
 export interface MaturingExchange extends EndedExchange {
   /**
-   * This store's watermark half a grace period after the end (0 until then), and when it was recorded. Older hints are rejected.
+   * This store's watermark half a grace period after the exchange ended, or 0 until then. Once collection relies on the exchange,
+   * hints from before this watermark are rejected. `ownMarkAtMs` is when the watermark was recorded.
    */
   readonly ownMark: number;
   readonly ownMarkAtMs: number;
@@ -45,7 +46,7 @@ export interface ReliedExchange extends MaturingExchange {
 export interface PeerExchanges {
   /** Oldest first. */
   readonly maturing: readonly MaturingExchange[];
-  /** Oldest first. The last exchange determines what is collectable, and the last settled one what is deletable. */
+  /** Oldest first. The last exchange determines what is collectable, and the last settled exchange determines what is deletable. */
   readonly relied: readonly ReliedExchange[];
 }
 
@@ -55,7 +56,7 @@ export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 const spacingPart = 1 / 16;
 /** How long an exchange is relied on before anything is deleted, as a fraction of the grace period. */
 const settlePart = 1 / 8;
-/** The limit for each list. It exceeds the number of exchanges that fit into 1.5 grace periods. */
+/** The maximum length of each list. It exceeds the number of exchanges that fit into 1.5 grace periods. */
 export const exchangesKeptMax = 64;
 
 /** Adds an exchange that just ended. Returns `kept` itself if the exchange is too close to the previous one or the list is full. */
@@ -91,7 +92,8 @@ export function matureExchange(
   nowMs: number,
   graceMs: number,
 ): MaturingExchange | undefined {
-  // Also wait half a grace period after recording the watermark. If it was recorded late, hints from that delay are still valid.
+  // Also wait half a grace period after recording the watermark. If it was recorded late, hints stored in the meantime are valid
+  // and need time to arrive.
   return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,

@@ -27,12 +27,12 @@ export function stricterFence(one: Fence | undefined, other: Fence): Fence {
 
 const completeMark = Number.MAX_SAFE_INTEGER;
 
-/** Returns a fence that rejects every state of a store. It's used once collection relies on the node's replacement store. */
+/** Returns a fence that rejects a store at any watermark. It's used once collection relies on the node's replacement store. */
 export function completeFence(replicaId: number): Fence {
   return { process: { replicaId, generation: 0, openedAtMark: 0 }, mark: completeMark };
 }
 
-/** Returns the strictest of the fences, ignoring those that reject every state. */
+/** Returns the strictest of the fences, ignoring those created by `completeFence`. */
 export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | undefined {
   let newest: Fence | undefined;
   for (const fence of fences) {
@@ -42,9 +42,11 @@ export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | un
 }
 
 /**
- * Whether the store in a handshake is older than the state that collection has relied on. `ofNode` is the newest fence for any of
- * that node's stores. It catches an old disk that is reinstalled after being replaced, and whose replica ID has no fence. A node's
- * watermarks follow its wall clock across stores, so the old disk's is smaller. A store with no watermark is new and empty.
+ * Whether the store in a handshake is older than the state that collection has relied on.
+ *
+ * `ofNode` is the newest fence for any of the connecting node's stores. This fence catches an old disk that is reinstalled after
+ * being replaced, and whose replica ID has no fence of its own. A node's watermarks follow its wall clock across stores, so the old
+ * disk has a lower watermark than its replacement. A store with no watermark is new and empty.
  */
 export function isOutdated(
   store: HandshakeStore,

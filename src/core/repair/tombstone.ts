@@ -100,7 +100,7 @@ const flagRequestId = 2;
 const flagExpiry = 4;
 const requestIdLength = 16;
 
-/** A tombstone's arrival time from the index, and the cutoffs from the exchange log. */
+/** A tombstone's arrival time, which comes from the index, and the cutoff times, which come from the exchange log. */
 export interface TombstoneTimes {
   /** When this exact record arrived. If unknown, the record is treated as having just arrived. */
   readonly arrivedAtMs: number | undefined;
@@ -127,7 +127,9 @@ export function isAged({ deadSinceMicros }: Death, { graceMs, nowMicros }: Tombs
   return nowMicros - deadSinceMicros > graceMs * microsPerMs;
 }
 
-/** Whether the record is aged and every other replica has it or has collected it, so that it never needs to be sent. */
+/**
+ * Whether the record never needs to be sent again, because it is aged and every other replica either has it or has collected it.
+ */
 export function isSettled(death: Death, times: TombstoneTimes, rules: TombstoneRules): boolean {
   return isAged(death, rules) && isBefore(times.arrivedAtMs, times.confirmedBeforeMs);
 }
@@ -143,9 +145,9 @@ export function isDeletable(death: Death, times: TombstoneTimes, rules: Tombston
 }
 
 /**
- * Whether the record is provably not superseded by a collected tombstone, given that none died after `diedMicros`. Under
- * last-write-wins, it's enough that all versions are newer. Otherwise a fast clock could make an old version look new, so every
- * version must also come from a coordinating replica whose tombstones are never collected.
+ * Whether no collected tombstone can have superseded the record, given that no such tombstone died after `diedMicros`. Under
+ * last-write-wins, it's enough that all versions are newer than that time. Under other policies, a fast clock could make an old
+ * version look new, so every version must also come from a coordinating replica whose tombstones are never collected.
  */
 export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,
@@ -158,7 +160,7 @@ export function outlivesCollected(
       writtenAt > diedMicros && (conflictPolicy === 'last-write-wins' || isNeverCollected(dot)),
   );
   if (state === undefined) return areNewer;
-  // The parts of a CRDT have no timestamps, but all of them are newer than the key's first update.
+  // The parts of a CRDT have no timestamps, but none of them is older than the key's first update.
   const { isFirst, setAt } = state.expiry;
   return areNewer && isFirst && setAt > diedMicros && clock.every(isNeverCollected);
 }

@@ -25,8 +25,9 @@ export interface Administration {
   /** Takes a `ChangePlan.id` and resolves with the first map of the change. */
   apply(planId: string): Promise<DecidedMap | Rejection>;
   /**
-   * `lost` lists permanently down nodes that the change must not wait for. A change in the cleanup phase can't be aborted, but it
-   * can still finish without those nodes. A lost node that remains a member can then be replaced.
+   * Aborts the change in progress. `lost` lists nodes that are permanently down, which the change must not wait for. A change in
+   * the cleanup phase can't be aborted, but it can still finish without those nodes. A lost node that remains a member can then be
+   * replaced.
    */
   abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Rejection>;
   /** Every member that is not lost must be up. */
@@ -66,7 +67,7 @@ export interface ChangePlan {
   readonly kind: 'planned';
   /** Six lowercase hex digits. */
   readonly id: string;
-  /** The map version that the plan was made for. It can't be applied to any other. */
+  /** The map version that the plan was made for. The plan can't be applied to any other version. */
   readonly mapNumber: number;
   readonly moves: PlannedMoves;
   /** Warnings that the operator should read before applying the plan. */
@@ -81,7 +82,7 @@ export interface DecidedMap {
 export interface RecoveryRequest {
   /** Members that are permanently down. Data that only they held is lost. Empty if the voters lost only their disks. */
   readonly lost?: readonly NodeId[];
-  /** The cluster ID, as a confirmation, because data on the lost nodes can't be brought back afterward. */
+  /** The cluster ID. The operator must supply it as confirmation, because data on the lost nodes can't be restored afterward. */
   readonly confirm: string;
 }
 
@@ -94,8 +95,8 @@ export interface RecoveredCluster {
 export interface Rejection {
   readonly kind: 'refused';
   /**
-   * `request` means that the request is invalid, `state` that it conflicts with the cluster's current state, and `unreachable` that
-   * too few members responded, so a retry may succeed.
+   * `request` means that the request is invalid. `state` means that it conflicts with the cluster's current state. `unreachable`
+   * means that too few members responded, so a retry may succeed.
    */
   readonly cause: 'request' | 'state' | 'unreachable';
   /** A human-readable sentence that explains the problem and the remedy. */

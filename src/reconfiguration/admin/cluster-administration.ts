@@ -52,7 +52,7 @@ export interface AdministrationDependencies extends RecoveryDependencies {
   readonly waitingNodes: { readonly list: readonly MapMember[] };
 }
 
-/** A bucket or access change is retried against the newer map if a concurrent proposal wins. */
+/** The maximum number of attempts at a bucket or access change. If another proposal wins, the change is retried on the new map. */
 const attemptsMax = 5;
 
 export class ClusterAdministration implements Administration {
@@ -130,7 +130,7 @@ export class ClusterAdministration implements Administration {
     for (const node of lost) {
       if (!members.some(({ id }) => id === node)) return rejected('request', `${node} is not a member`);
     }
-    // A node that remains a member may come back with its data.
+    // Mark only the stores of departing nodes as lost. A node that remains a member may come back with its data.
     const leaving = lost.filter((node) => map.present.members.every(({ id }) => id !== node));
     const stores = lastStoresOf(this.#deps, leaving);
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
@@ -205,12 +205,12 @@ export class ClusterAdministration implements Administration {
 
   async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
     let outcome: DecidedMap | Rejection | undefined;
-    /** An earlier attempt whose outcome is unknown. */
+    /** The result of an earlier attempt that may still have taken effect. */
     let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
       const changed = change(map);
-      // The rejection may be a result of that attempt, as in "bucket already exists".
+      // The earlier attempt may have caused this rejection, as in "bucket already exists", so report the unknown outcome instead.
       if (changed.kind === 'refused') return open ?? changed;
       if (changed.kind === 'unchanged') return { kind: 'decided', map };
       outcome = await this.#decide(changed.map);
@@ -241,7 +241,7 @@ export class ClusterAdministration implements Administration {
     return rejected('state', 'another change was decided first; check the status and plan again');
   }
 
-  /** Checks that all members support the new map. An earlier release would keep using its configuration file. */
+  /** Checks that all members support the new map. A member on an older release would keep using its configuration file. */
   #membersProblem(draft: MapDraft): Rejection | undefined {
     const { change } = draft;
     const { layout, handshakeOf, identity } = this.#deps;
@@ -258,7 +258,7 @@ export class ClusterAdministration implements Administration {
         const reason = `${id} runs ${handshake.softwareVersion}, which does not support ${what}; upgrade it first`;
         return rejected('state', reason);
       }
-      // A member that is down may run a release that would be unable to rejoin.
+      // A member that is down may be running a release that is too old to rejoin under the new map.
       if (handshake === undefined && (map.number === 1 || format > identity.format)) {
         const reason = `${id} is down, and the first change of this kind requires every member; start it, or replace it and declare it lost`;
         return rejected('state', reason);

@@ -24,7 +24,7 @@ export interface RecoveryDependencies {
   readonly lastStoreOf: (node: NodeId) => number | undefined;
 }
 
-/** Releases that support this storage format can vote on a recovery. */
+/** The storage format that introduced recovery. Only releases that support it can vote on a recovery. */
 const knownSinceFormat = 4;
 
 export async function recoverCluster(
@@ -43,7 +43,7 @@ export async function recoverCluster(
   const forgetful = votersWithNewStores(deps, layout.map, lost);
   const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
   const outcome = await next.decide(draft, lost);
-  // An earlier attempt, or another operator's, may have succeeded instead.
+  // An earlier attempt, or an attempt by another operator, may have succeeded instead.
   const map = outcome.kind === 'decided' ? outcome.map : layout.map;
   if (map.number === draft.number && map.lost.join() === draft.lost.join())
     return { kind: 'recovered', map, left: copiesLeft(map, lost, layout.hash64) };
@@ -152,7 +152,7 @@ function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: rea
   return able.length >= needed;
 }
 
-/** Returns the survivors that no longer have their voting store for linearizable keys. */
+/** Returns the survivors that have lost the store with which they voted on linearizable keys. */
 function votersWithNewStores(
   { storeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,

@@ -1,6 +1,6 @@
 /**
- * Records new addresses of members in the cluster map. Nodes find each other without it (membership/peer-locator.ts). But nodes
- * that join later and nodes of release 0.2.0 take addresses only from the map.
+ * Records members' new addresses in the cluster map. Running nodes find each other without the map (membership/peer-locator.ts),
+ * but nodes that join later and nodes that run release 0.2.0 get addresses only from the map.
  */
 
 import { followedBy } from '../../core/cluster-map/change-steps.ts';
@@ -34,7 +34,7 @@ export class AddressRecorder {
   async record(): Promise<void> {
     const { layout, next, handshakeOf, env } = this.#deps;
     const { map, self } = layout;
-    // Map 1 is the configuration file, and a second map would make the cluster ignore that file.
+    // Map 1 is derived from the configuration file. Creating a second map would make the cluster ignore that file.
     if (map.number === 1 || !layout.isMember(self.id) || env.clock.monotonicMs() < this.#notBeforeMs) return;
     // Only the first eligible member proposes, so that members with different views don't undo each other's maps.
     if (layout.others.some(({ id }) => id < self.id && handshakeOf(id)?.address !== undefined)) return;

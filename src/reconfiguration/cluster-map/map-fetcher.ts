@@ -27,7 +27,7 @@ export interface MapFetcherDependencies {
 }
 
 const fetchTimeoutMs = 3_000;
-/** Shorter, because an operator is waiting for the result. */
+/** A probe has a shorter timeout than a fetch, because an operator is waiting for the result. */
 const probeTimeoutMs = 1_000;
 
 export class MapFetcher {
@@ -40,8 +40,8 @@ export class MapFetcher {
   }
 
   /**
-   * Adopts the map of another node if it's newer. Never rejects, even if the node doesn't respond. With `address`, the node doesn't
-   * have to be a member in this node's map.
+   * Adopts another node's map if it's newer. Never rejects, even if that node doesn't respond. If `address` is given, the other
+   * node doesn't have to be a member according to this node's map.
    */
   learnFrom(node: NodeId, address?: MemberAddress): Promise<void> {
     if (address !== undefined)
@@ -92,8 +92,8 @@ export class MapFetcher {
   }
 
   /**
-   * Requests the map over a temporary join stream. Members respond to that even if they reject this node's handshake, as they do
-   * after it has been removed by a map that it missed.
+   * Requests the map over a temporary join stream. Members respond on a join stream even if they reject this node's handshake,
+   * which happens if this node missed the map that removed it.
    */
   #fetchAsJoiner(stream: FrameStream, timeoutMs: number): Promise<ClusterMap | undefined> {
     const { self, map } = this.#deps.layout;

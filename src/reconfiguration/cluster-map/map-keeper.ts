@@ -45,8 +45,8 @@ export class MapKeeper {
   }
 
   /**
-   * Resolves when the node has adopted this map or a newer one. If the disk fails, it rejects and requests stay paused. The map
-   * must belong to this cluster.
+   * Resolves when the node has adopted this map or a newer one. If the disk fails, the promise rejects and requests stay paused.
+   * The map must belong to this cluster.
    */
   async take(map: ClusterMap): Promise<void> {
     const { number } = map;

@@ -25,7 +25,7 @@ export interface MapProposalDependencies {
   readonly voter: Pick<MapVoter, 'newBallot'>;
 }
 
-/** Competing proposers can preempt each other, so ballots are retried after a random delay. */
+/** The maximum number of ballots per proposal. Proposers can preempt each other, so each retry follows a random delay. */
 const ballotsMax = 8;
 const pauseMsMax = 300;
 
@@ -160,7 +160,7 @@ function problemOf(failure: RequestFailure): string {
     : 'is unreachable';
 }
 
-/** Detects the empty response of a node that has an older map or may not vote. */
+/** Whether this is the empty response from a node that has an older map or isn't allowed to vote. */
 function isBehind({ granted, promised, map }: MapVote): boolean {
   return !granted && promised === 0 && map === '';
 }

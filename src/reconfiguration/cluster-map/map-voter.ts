@@ -66,7 +66,7 @@ export class MapVoter {
     const store = identity.replicaId;
     const rejection = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
     if (map.number >= number) return { ...rejection, map: encodeMap(map) };
-    // A node that is further behind doesn't know the voters. The proposer will send its map and retry.
+    // A node that is more than one map behind doesn't know the voters. The proposer will send it the current map and retry.
     const isNext = number === map.number + 1 && mayVote(electorateOf(map), self, store);
     if (!isNext && number !== recoveredNumber(map.number)) return rejection;
     const before = votesOn(number, this.#votes);
@@ -84,8 +84,8 @@ export class MapVoter {
   }
 
   /**
-   * Returns a ballot for version `number` that exceeds `heard` and every local promise. The node promises the ballot before using
-   * it, so it is never reused after a restart. Returns `undefined` if `present` is no longer the current map.
+   * Returns a ballot for map version `number` that exceeds `heard` and every local promise. The node promises the ballot before
+   * using it, so a ballot is never reused after a restart. Returns `undefined` if `present` is no longer the current map.
    */
   async newBallot(present: ClusterMap, number: number, heard: number): Promise<number | undefined> {
     const { self, identity, map } = this.#deps;

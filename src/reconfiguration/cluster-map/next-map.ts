@@ -74,15 +74,15 @@ export class NextMap {
     };
     const outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
     if (outcome.kind === 'undecided') return outcome;
-    // The voters are alive after all, and the recovery would undo a map of theirs that this node has adopted. No other node can
-    // complete the recovery without this node's vote.
+    // This node adopted a newer map during the recovery, so the voters are alive after all and the recovery would undo that map.
+    // Abandoning it is safe, because no other node can complete the recovery without this node's vote.
     if (lost !== undefined && layout.map !== present) return decidedMeanwhile;
     const { map } = outcome;
     const [were, now] = [idsOf(present), idsOf(map)];
     // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
     await this.tell(map, without(were, now));
     // Notify all members at once, because requests between them wait until both sides have the map. Links to new members exist only
-    // after this node adopts it.
+    // after this node has adopted the map.
     await Promise.all([
       this.tell(
         map,
@@ -95,14 +95,14 @@ export class NextMap {
 
   /**
    * Finishes the vote on a map that this node has accepted. The map may have been chosen by a proposer that crashed after notifying
-   * only the departing members. Those members have exited, and the rest would wait for them forever.
+   * only the departing members. Those members have exited, and the remaining members would otherwise wait for them forever.
    */
   async decideAccepted(): Promise<void> {
     const { accepted } = this.#deps.keeper.voter;
     if (accepted !== undefined) await this.decide(accepted);
   }
 
-  /** True if the voters should change, because one has lost its store or more candidates have become available. */
+  /** True if the voters should change, because a voter has lost its store or more candidates have become available. */
   get needsNewMapVoters(): boolean {
     const { map } = this.#deps.layout;
     const isReplaced = ({ node, store }: VoterEntry): boolean =>

@@ -32,7 +32,7 @@ export interface WaitToJoinOptions {
   readonly clusterId?: string;
   readonly softwareVersion: string;
   readonly diskFree: number;
-  /** A reason that this node must not be added. It is ignored if the node is already a member. */
+  /** If set, the reason why this node must not be added. Ignored if the node is already a member. */
   readonly unfit?: string | undefined;
   /** Called once, if the first map received doesn't include this node. */
   readonly onWaiting: (map: ClusterMap) => void;
@@ -132,7 +132,10 @@ class WaitToJoin {
     else if (this.#cancelProbe === undefined) this.#found.reject(nameTaken(member));
   }
 
-  /** Handles a map that lists this node at another address. The node has moved, unless another process still responds there. */
+  /**
+   * Handles a map that lists this node at another address. Assumes that the node has moved, unless a process with the same node ID
+   * still responds at that address.
+   */
   #takeOver(member: MapMember, map: ClusterMap): void {
     const { network, env } = this.#deps;
     const address = { host: member.host, port: member.peerPort };

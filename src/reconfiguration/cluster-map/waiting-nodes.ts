@@ -20,7 +20,7 @@ export interface WaitingNodesDependencies {
   };
 }
 
-/** Far more nodes than an operator would add at once. */
+/** The maximum number of waiting nodes. This is far more than an operator would add at once. */
 const waitingMax = 256;
 
 export class WaitingNodes implements BackgroundService {
@@ -81,7 +81,8 @@ export class WaitingNodes implements BackgroundService {
 
   #tellMap(stream: FrameStream): void {
     const { map, locatedMap = map } = this.#layout;
-    // New addresses are recorded only from map 2 on. Map 1 is never stored, so it may differ from node to node.
+    // New addresses are recorded only from map 2 on, so add them to map 1 here. Map 1 is never stored, so it may differ between
+    // nodes.
     const text = encodeMap(map.number === 1 ? locatedMap : map);
     stream.send(WaitResponse.encode({ refusal: '', map: text }).finish());
   }

@@ -66,7 +66,7 @@ export class ChangeDriver implements BackgroundService {
   async #pollIfDue(): Promise<void> {
     const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
-    // Map 1 has no voters and no change to drive, but linearizable keys need a map that names their voting stores.
+    // Map 1 has no voters and no change to drive. A next map is needed only to name the voting stores of linearizable keys.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
     if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;

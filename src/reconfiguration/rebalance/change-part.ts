@@ -33,7 +33,7 @@ import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';
 import type { UnownedRecords } from './unowned-records.ts';
 
-/** An anti-entropy exchange of all keys of one class that this node shares with a peer. See `WantedExchange`. */
+/** An anti-entropy exchange over all the keys in one owner class that this node shares with a peer. See `WantedExchange`. */
 interface Exchange {
   readonly peer: NodeId;
   readonly replication: OwnerClass;

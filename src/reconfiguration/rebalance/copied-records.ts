@@ -37,7 +37,7 @@ const mergeOptions = { sync: false, restoreCorrupt: true, unread: true } as cons
 export class CopiedRecords {
   readonly #deps: CopiedRecordsDependencies;
   readonly #partition: PartitionId;
-  /** For each tree, the leaves that it would have if it contained only the copied records. */
+  /** For each Merkle tree, a shadow tree that contains only the copied records. */
   readonly #copied = new Map<PartitionTree, PartitionTree>();
   #last: Uint8Array | undefined;
 

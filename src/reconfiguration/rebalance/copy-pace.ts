@@ -17,15 +17,18 @@ export interface CopyPaceDependencies {
 
 /** The urgent copy rate, as a multiple of `keysPerSecond`. By default, a new node receives a million records in 45 s. */
 const urgentFactor = 2.2;
-/** The normal rate is lower, because when a node leaves, all others copy at once and each needs only a share. */
+/**
+ * The normal copy rate, as a multiple of `keysPerSecond`. It is lower than the urgent rate because, when a node leaves, the
+ * remaining nodes copy in parallel, so each needs only part of the total throughput.
+ */
 const usualFactor = 0.7;
-/** Below this request rate, the cluster counts as idle. It allows for internal requests such as progress polls. */
+/** Below this request rate, the cluster counts as idle. The threshold leaves room for internal requests such as progress polls. */
 const callsPerSecondIdle = 50;
 /** The minimum window for measuring the request rate. */
 const sampleMs = 250;
 /**
- * The limit on records stored per event-loop iteration, across all workers. More would cause lag, which would delay clients and
- * throttle the copy to its minimum rate.
+ * The maximum number of records stored per event-loop iteration, across all workers. Storing more would cause event-loop lag, which
+ * would delay clients and throttle the copy to its minimum rate.
  */
 const recordsPerTick = 128;
 
@@ -70,7 +73,7 @@ export class CopyPace {
     this.#refilling = undefined;
   }
 
-  /** Waits in short steps, because the limit ends as soon as the clients go idle. */
+  /** Waits in short steps, because the rate limit is lifted as soon as the clients go idle. */
   async #waitForTokens(): Promise<void> {
     const { clock, timers } = this.#deps.env;
     while (this.#seesClients() && !this.#signal.aborted) {

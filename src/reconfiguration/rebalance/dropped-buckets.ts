@@ -26,7 +26,7 @@ export interface DroppedBucketsDependencies {
     removeCorrupt(place: RecordPlace): boolean;
   };
   readonly throttle: Throttle;
-  /** How long writes that started before a bucket's deletion can still create hints. */
+  /** How long after a bucket's deletion a write that was already in flight can still create a hint. */
   readonly writesEndMs: number;
 }
 
@@ -121,7 +121,9 @@ export class DroppedBuckets implements BackgroundService {
     return dropped;
   }
 
-  /** Deletes records one by one to keep the Merkle trees correct, because a new bucket with the same name may cover them. */
+  /**
+   * Deletes records one by one to keep the Merkle trees correct, because the trees of a recreated bucket may count these records.
+   */
   async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
     const { layout, store, replica, throttle } = this.#deps;
     let dropped = 0;

@@ -1,7 +1,7 @@
 /**
- * Tracks the keys that this node stores from the start of the joint phase. In the cleanup phase, these are the only keys that a new
- * replica can lack, because it completed an exchange with this node under the joint map. Another full exchange would find every key
- * that clients have written since, and might never finish under load.
+ * Tracks the keys written on this node since the start of the joint phase. In the cleanup phase, these are the only keys that a new
+ * replica can lack, because the new replica completed an exchange with this node under the joint map. Another full exchange would
+ * find every key that clients have written since, and might never finish under load.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -39,7 +39,7 @@ export class LateWrites {
   /** Must be called for each new cluster map, before any request is served under it. */
   layoutChanged(map: Change, before: Change): void {
     if (map.change?.step === 'both') {
-      // Each joint map restarts all exchanges.
+      // Each new map in the joint phase restarts all exchanges, so tracking can start over.
       const { layout, exchanges } = this.#deps;
       const stores = new Map(membersOf(map).map(({ id }) => [id, exchanges.lastStoreOf(id)]));
       this.#known = { leaving: layout.leavingPartitions, stores, names: new Set() };

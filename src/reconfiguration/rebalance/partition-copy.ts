@@ -1,6 +1,6 @@
 /**
- * Copies incoming partitions from their current replicas. The copy may be incomplete, because anti-entropy follows. It is only an
- * optimization that avoids repairing every key individually.
+ * Copies incoming partitions from their current replicas. The copy is only an optimization that avoids repairing every key
+ * individually. It doesn't have to be complete, because anti-entropy runs afterward.
  */
 
 import { type CopyRequest, copySources } from '../../core/cluster-map/copy-sources.ts';
@@ -31,8 +31,8 @@ export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Prom
 /** Most partitions are small, so a high concurrency is needed to hide the latency of a distant or busy source. */
 const concurrency = 32;
 /**
- * The number of copied records per throttle token. Clusters grow when they are busy, so even the throttle's minimum rate must not
- * undercut copy-pace.ts. With this factor, that rate is 30,000 records per second.
+ * The number of copied records per throttle token. Operators add nodes when a cluster is busy, so even the throttle's minimum rate
+ * must be at least the rate in copy-pace.ts. With this factor, the minimum rate is 30,000 records per second.
  */
 const recordsPerToken = 3;
 /** The size limit for the records in one response. */
@@ -65,7 +65,7 @@ export class PartitionCopy {
     return missing.size === 0;
   }
 
-  /** The copy also ends while a newer map is being stored, because that map may delete the bucket of the records. */
+  /** The copy also ends as soon as a newer map is being stored, because that map may delete a bucket that is being copied. */
   get #isOver(): boolean {
     return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
   }

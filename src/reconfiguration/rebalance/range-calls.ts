@@ -25,7 +25,7 @@ const readsMax = 2;
 
 export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCalls {
   const reads = new Semaphore(readsMax);
-  /** Returns true if the node gains these keys in the current change or must rebuild them after losing its store. */
+  /** Returns true if the node gains the bucket's keys in the current change, or must rebuild them after losing its store. */
   const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) return false;

@@ -48,7 +48,10 @@ export class UnownedRecords {
     return this.#drop(partitions, owns, signal);
   }
 
-  /** Drops what `mustDropBeforeAdopting` requires, and returns true if any partition was affected. Rejects with EngineError. */
+  /**
+   * Drops the records that this node doesn't own under `map`, if `mustDropBeforeAdopting` requires it. Returns true if any
+   * partition was affected. Rejects with EngineError.
+   */
   async dropMissed(map: ClusterMap): Promise<boolean> {
     const { layout, store } = this.#deps;
     if (!mustDropBeforeAdopting(map, layout.version)) return false;
@@ -74,7 +77,7 @@ export class UnownedRecords {
     };
     await store.tombstones.forget(isGone, signal);
     await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
-    // Dropping the promises is safe. If a later change returns the partition, this node relearns them from its replicas.
+    // Dropping the Paxos promises is safe. If this node regains the partition, it relearns them from the partition's replicas.
     for (const replication of layout.classNumbers) {
       for (const partition of store.promises.partitionsOf(replication))
         if (!owns(replication, partition)) await store.promises.remove({ replication, partition });

@@ -35,7 +35,7 @@ import {
 export interface EndedExchange {
   readonly peer: NodeId;
   readonly replication: OwnerClass;
-  /** The start, in this store's running time. The exchange covered every record that had arrived by then. */
+  /** When the exchange started, in this store's running time. It covered every record that had arrived by then. */
   readonly startedAtMs: number;
   /** The peer process that served the whole exchange, and its durable watermark at the end. */
   readonly process: StoreProcess;
@@ -86,7 +86,7 @@ export interface PeerRound {
   readonly peer: NodeId;
   /** The monotonic time when all shared data was last in sync, or `undefined` if that hasn't happened since startup. */
   readonly equalAtMs: number | undefined;
-  /** The monotonic time since which the peer has waited for its next exchange, or `undefined` if the schedule is skipping it. */
+  /** When the peer started waiting for its next exchange, in monotonic time. `undefined` if the scheduler is skipping the peer. */
   readonly waitsSinceMs: number | undefined;
   readonly lastOutcome: ExchangeOutcome['kind'] | undefined;
 }
@@ -169,7 +169,7 @@ export class AntiEntropy implements BackgroundService {
   /** Expedites the next exchange with a peer, for example because it was down and missed writes. */
   compareSoon(node: NodeId): void {
     const peer = this.#peers.find((each) => each.node === node);
-    // A random delay spreads out the exchanges and lets hint replay, which already knows the affected keys, go first.
+    // A random delay spreads out the exchanges and gives a head start to hint replay, which already knows the affected keys.
     const dueMs = this.#randomlyMs(soonPart);
     if (peer !== undefined && dueMs < peer.dueMs) peer.dueMs = dueMs;
   }
@@ -247,7 +247,7 @@ export class AntiEntropy implements BackgroundService {
         worst ??= 'equal';
       } else worst = outcome.kind;
       if (outcome.kind === 'failed' && outcome.why === 'other-map') {
-        // By then, one of the two nodes will have learned of the newer map.
+        // Retry soon. By then, the node that is behind will have learned of the newer map.
         peer.dueMs = Math.min(peer.dueMs, this.#randomlyMs(soonPart));
       }
       if (outcome.kind !== 'equal' && outcome.kind !== 'looked') break;
@@ -268,7 +268,7 @@ export class AntiEntropy implements BackgroundService {
     onEqual(ended, running.now() - startedAtMs);
   }
 
-  /** Fetches the store state of a peer that shares no partitions with this node. The peer may still hold hints for it. */
+  /** Fetches the store state of a peer that shares no partitions with this node, because the peer may still hold hints. */
   async #storeOf(peer: NodeId): Promise<ReportedStore | undefined> {
     const { layout, throttle } = this.#deps;
     const [ownerClass] = layout.classNumbers;
@@ -335,12 +335,13 @@ export class AntiEntropy implements BackgroundService {
   #laterMs(part: number): number {
     const { env } = this.#deps;
     const jitter = 0.75 + env.random.fraction() / 2;
-    // Stretch the interval in large clusters: 100 of 1,000 peers would be due each second, and each exchange costs an fsync.
+    // Stretch the interval in large clusters. With 1,000 peers, 100 exchanges would otherwise be due per second, and each exchange
+    // costs an fsync.
     const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * exchangeMsMin);
     return env.clock.monotonicMs() + part * jitter * intervalMs;
   }
 
-  /** Runs work one call at a time, in order. */
+  /** Runs `work` after all earlier calls have finished. */
   async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     this.#underWay++;
     try {

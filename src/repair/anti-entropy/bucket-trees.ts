@@ -33,7 +33,7 @@ export class BucketTrees {
     return this.#treeOf.get(ownerClass);
   }
 
-  /** Returns the buckets that `others` maps to a different tree, or that only one of the two contains. */
+  /** Returns the buckets that `others` maps to a different tree, or that appear in only one of the two mappings. */
   differingFrom(others: BucketTrees): readonly string[] {
     const names = new Set([...this.#classOf.keys(), ...others.#classOf.keys()]);
     return [...names].filter((name) => this.#classOf.get(name) !== others.#classOf.get(name));

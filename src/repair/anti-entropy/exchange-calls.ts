@@ -13,7 +13,7 @@ import type { ReplicaTrees } from './replica-trees.ts';
 
 export interface ExchangeCallsDependencies {
   readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
-  /** A store that is being rebuilt copies whole partitions, which costs less than an exchange. */
+  /** A store that is being rebuilt serves no exchanges, because copying whole partitions is cheaper. */
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly store: {
     readonly identity: Pick<IdentityStore, 'saveHighWater' | 'highWaterMicros' | 'storedMark'>;
@@ -75,7 +75,7 @@ export function exchangeCalls(
     endComparison: async ({ replication }, { node }) => {
       const { identity } = store;
       await store.flush();
-      // Raises the durable watermark, so that peers that rely on this exchange can detect a rollback to before it.
+      // Raise the durable watermark, so that peers that rely on this exchange can detect a rollback to an earlier state.
       await identity.saveHighWater(identity.highWaterMicros + 1);
       const [caller, ownerClass] = [nodeId(node), replication as OwnerClass];
       const told = history.historyFor(

@@ -63,7 +63,8 @@ interface Peer {
 }
 
 /**
- * The cutoffs across a partition's other replicas: `undefined` if any has no such exchange, and infinite if there are no others.
+ * The cutoff times across a partition's other replicas. A cutoff is `undefined` if any replica has no qualifying exchange, and
+ * infinite if there are no other replicas.
  */
 export interface ReplicasCompared {
   /** Records that arrived before this time are on every other replica. */
@@ -78,7 +79,7 @@ export interface ReplicasCompared {
 
 /** Rejects with EngineError. */
 export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
-  // Earlier exchanges covered neither a bucket that has since been recreated nor a node that has since become a replica.
+  // Discard exchanges from another map. They didn't cover buckets recreated since then, or nodes that have since become replicas.
   await deps.store.keepUnder(rulesOf(deps.layout.map));
   return new ExchangeLog(deps, graceMs, await deps.store.read());
 }
@@ -89,13 +90,15 @@ function rulesOf(map: ClusterMap): Uint8Array {
 }
 
 export class ExchangeLog {
-  /** Counts the exchanges on which garbage collection has come to rely. */
+  /** Counts the exchanges that tombstone collection has relied on. */
   readonly counters: { reliedOn: number } = { reliedOn: 0 };
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
   /** The stores (`storeOf`) that each peer has presented in a handshake since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
-  /** Every replica ID that each node has used, newest last. Relying on a later store fences off the earlier ones completely. */
+  /**
+   * Every replica ID that each node has used, newest last. Once a store is relied on, the node's earlier stores are fully fenced.
+   */
   readonly #knownStoreIds: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
   readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
@@ -143,7 +146,7 @@ export class ExchangeLog {
 
   /** Records a successful exchange that covered all shared partitions of this owner class. */
   told(node: NodeId, ownerClass: OwnerClass, exchange: Omit<EndedExchange, 'endedAtMs'>): void {
-    // Use the current time instead of the last response's, so that the exchange's age is never overestimated.
+    // Use the current time rather than the time of the last response, so that the exchange's age is never overestimated.
     const ended = { ...exchange, endedAtMs: this.#deps.runningMs() };
     const peer = this.#peer(ownerClass, node);
     this.#isStoreOf(node, ended.process.replicaId);
@@ -164,9 +167,12 @@ export class ExchangeLog {
     for (const node of this.#stores.keys()) if (!members.has(node)) this.#stores.delete(node);
   }
 
-  /** Checks the store in a peer's handshake. Returns the reason to reject it, or discards the exchanges that it invalidates. */
+  /**
+   * Checks the store in a peer's handshake. Returns a reason if the store must be rejected. Otherwise, discards any exchanges that
+   * the store invalidates.
+   */
   greeted(node: NodeId, store: HandshakeStore): string | undefined {
-    // A known store is checked against its own fence. The node's fence follows a wall clock and could reject it wrongly.
+    // Check a known store only against its own fence. The node's fence depends on a wall clock, so it could reject a valid store.
     const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
@@ -248,7 +254,7 @@ export class ExchangeLog {
 
   /**
    * Whether the store may belong to a member outside `otherReplicas`. Such a store assigns its own dots to writes at ANY. It may
-   * hold a write that no other node has seen, but whose context clients have already used (ADR 14).
+   * hold a write that no other node has seen, even though a client has already used that write's context (ADR 14).
    */
   mayBeElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     let isReplica = false;
@@ -345,7 +351,7 @@ export class ExchangeLog {
 
   /** Returns the newest fence for any of the node's stores. */
   #fenceOf(node: NodeId): Fence | undefined {
-    // Earlier stores are fenced off completely.
+    // This ignores the node's earlier stores, which are fully fenced.
     return newestOpenFence((this.#knownStoreIds.get(node) ?? []).map((id) => this.#fences.get(id)));
   }
 

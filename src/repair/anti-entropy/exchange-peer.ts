@@ -74,7 +74,7 @@ interface ExchangePeerDependencies {
 const callTimeoutMs = 10_000;
 /** The final flush can be slow on a busy disk. */
 const endTimeoutMs = 60_000;
-/** The maximum number of attempts per call to a busy peer. After that, the peer waits for the next round. */
+/** The maximum number of attempts per call to a busy peer. After that, the exchange fails and is retried in the next round. */
 const attemptsMax = 5;
 const busyPauseMs = 100;
 
@@ -90,7 +90,7 @@ export class ExchangePeer {
     this.startMapVersion = dependencies.layout.version;
   }
 
-  /** The connected peer process, if any. A different process may have lost data that was already compared. */
+  /** The connected peer process, if any. If the peer restarts, it may lose data that was already compared. */
   get process(): StoreProcess | undefined {
     const peer = this.#deps.link.peer;
     if (peer === undefined) return undefined;
@@ -98,12 +98,12 @@ export class ExchangePeer {
     return { replicaId, generation, openedAtMark };
   }
 
-  /** The position up to which the peer's change log was on disk before it read the first hash, or `undefined` if it has no log. */
+  /** The position up to which the peer's change log was on disk when the exchange began, or `undefined` if the peer has no log. */
   get place(): PeerPlace | undefined {
     return this.#place;
   }
 
-  /** The failure to report if the cluster map has changed, which invalidates all responses. */
+  /** The failure to report if the cluster map has changed. A map change invalidates all responses. */
   get outdated(): ExchangeFailure | undefined {
     if (this.#deps.layout.version === this.startMapVersion) return undefined;
     const message = `the cluster map has changed: version ${this.startMapVersion} is outdated`;
@@ -163,7 +163,7 @@ export class ExchangePeer {
 
   /**
    * Merges a record into the peer's copy, with an fsync. `newest` is called just before sending, because the key may have been
-   * deleted and its tombstone collected while the call was throttled. It returns `undefined` if the record is gone.
+   * deleted and its tombstone collected while the call was throttled. `newest` returns `undefined` if the record is gone.
    */
   async merge(
     key: Uint8Array,
@@ -193,7 +193,7 @@ export class ExchangePeer {
     return { replication: this.#deps.ownerClass, changing: this.#deps.scope === 'held' };
   }
 
-  /** Calls `message` before each attempt, after the throttle. It returns `undefined` if there's nothing left to send. */
+  /** Calls `message` for each attempt, after waiting for the throttle. `message` returns `undefined` if there's nothing to send. */
   async #ask<Name extends CallName>(
     name: Name,
     message: () => CallOf<Name> | undefined,

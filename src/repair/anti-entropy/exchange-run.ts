@@ -218,7 +218,7 @@ class ExchangeRun {
         continue;
       }
       const { level } = step;
-      // The walk uses indexes into the list of shared partitions, while messages contain their numbers.
+      // The walk uses indexes into the list of shared partitions, but messages use partition numbers.
       const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
       const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);

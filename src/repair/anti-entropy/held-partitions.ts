@@ -35,7 +35,7 @@ export interface HeldPartition {
   doubted: readonly string[];
   /** True if the trees are on disk or queued for it. */
   stored: boolean;
-  /** The number of the last idle check before the most recent change. */
+  /** The sequence number of the last idle check that ran before this partition's most recent change. */
   changedAt: number;
   /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
@@ -77,7 +77,7 @@ export class HeldPartitions {
   #tables: readonly TreeTable[] = [];
   /** Each partition's index in the tables, or a negative number if this node doesn't hold it. */
   #slotOf: Int32Array = new Int32Array(0);
-  /** The number of incomplete partitions of each tree. */
+  /** For each tree, the number of incomplete partitions. */
   #incomplete: number[] = [];
   readonly #shared = new Map<string, readonly PartitionId[]>();
 
@@ -215,7 +215,7 @@ export class HeldPartitions {
   }
 }
 
-/** Fills a table from its predecessor. Nearly all partitions stay adjacent, so they are copied in runs. */
+/** Fills a table from its predecessor. Nearly all partitions keep their neighbors, so they are copied in contiguous runs. */
 function copyRuns(
   table: TreeTable,
   tableBefore: TreeTable,

@@ -33,7 +33,7 @@ export class HistoryTransfer {
     this.#deps = dependencies;
   }
 
-  /** Returns what `node` must know about the partitions that it's gaining. `shared` lists those that both nodes hold. */
+  /** Returns what `node` must know about the partitions that it's gaining. `shared` lists the partitions that both nodes hold. */
   historyFor(node: NodeId, ownerClass: OwnerClass, shared: readonly PartitionId[]): History {
     const { layout, store, exchanges } = this.#deps;
     const promises = needsPromises(layout.map, node) ? this.#promises(ownerClass, shared) : [];
@@ -48,7 +48,10 @@ export class HistoryTransfer {
     return { collected, fences, promises };
   }
 
-  /** Durably starts to reject the stores, hints and ballots that the peer rejects. Rejects with EngineError or MalformedError. */
+  /**
+   * Persists the peer's history, so that this node rejects the same stores, hints and ballots as the peer. The promise rejects with
+   * EngineError or MalformedError.
+   */
   async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
     const { layout, store, exchanges, acceptor } = this.#deps;
     const { tombstones, identity } = store;
@@ -60,7 +63,7 @@ export class HistoryTransfer {
       ),
       ...collected
         .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
-        // Known tombstones keep their earlier watermark, because later hints contain only writes made after the deletion.
+        // Keep the earlier watermark for deletions that are already known. Hints stored since then contain only newer writes.
         .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);

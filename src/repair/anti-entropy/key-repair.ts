@@ -28,7 +28,7 @@ export interface RepairedRecords {
 export type KeyRepair =
   /** The records are equal, or one side has collected a tombstone that the other will collect soon. */
   | { readonly kind: 'equal' }
-  /** Both sides durably hold the merged record. From `checkKey`, this means that the records differ. */
+  /** Both sides durably hold the merged record. When `checkKey` returns this, it means only that the records differ. */
   | { readonly kind: 'repaired' }
   /**
    * One side's record is corrupt. A single intact copy doesn't prove that nothing was lost, so the repair must read all replicas.
@@ -43,8 +43,8 @@ export interface KeyRepairDependencies {
 }
 
 /**
- * Checks whether a key still differs, without transferring its record. Listings omit aged tombstones, so a record that only the
- * peer has isn't aged. Rejects with EngineError.
+ * Checks whether a key still differs, without transferring its record. Listings omit aged tombstones, so if only the peer has the
+ * record, the record can't be aged. Rejects with EngineError.
  */
 export async function checkKey(
   { records, peer, tombstones }: KeyRepairDependencies,
@@ -98,9 +98,9 @@ export async function repairKey(
 }
 
 /**
- * Ensures that the peer has this node's data for a key. Changes nothing locally, because this node is about to drop the key. Newer
- * writes on the peer make the records differ, but are only read. A corrupt local record is skipped, because the replicas have every
- * acknowledged write. Rejects with EngineError, or with MalformedError if the peer sent an invalid record.
+ * Ensures that the peer has this node's data for a key. Changes nothing locally, because this node is about to drop the key. If the
+ * records differ only because the peer has newer writes, nothing is sent. A corrupt local record is skipped, because the new
+ * replicas have every acknowledged write. Rejects with EngineError, or with MalformedError if the peer sent an invalid record.
  */
 export async function transferKey(
   { records, peer }: KeyRepairDependencies,
@@ -115,7 +115,7 @@ export async function transferKey(
   if (theirs.kind === 'damaged') return { kind: 'damaged' };
   if (theirs.kind === 'found') {
     const [known, held] = [decodeRecord(theirs.record, crc32), decodeRecord(own.record, crc32)];
-    // Equal clocks are not enough: a replica that has superseded one attempt at a request also drops the other attempts.
+    // Comparing clocks is not enough: once one attempt of a retried write is superseded, a replica also drops the other attempts.
     if (mergeRecords(known, held, 'siblings') === known) return { kind: 'equal' };
   }
   const sent = await peer.merge(recordKey, () => own.record);

@@ -68,7 +68,8 @@ export class LostRecords<Place extends LostPlace> {
   }
 
   /**
-   * Resets a key whose corrupt record was replaced or removed. If the key is corrupted again, hints from in between may be needed.
+   * Stops tracking a key whose corrupt record was replaced or removed. If the key becomes corrupt again, the wait must start over,
+   * because hints stored in the meantime may be needed.
    */
   replaced({ recordKey }: Pick<LostPlace, 'recordKey'>): void {
     if (this.#found.size > 0) this.#found.delete(mapKeyOf(recordKey));

@@ -43,7 +43,7 @@ export interface ReplicaTreesDependencies
   extends HeldPartitionsDependencies,
     Omit<TreeRebuildDependencies, 'treeOf'> {
   readonly env: Env;
-  /** Hashes record keys. It may cache the last result, because a writer has just hashed the same key. */
+  /** Hashes record keys. It may cache its last result, because the write path has usually just hashed the same key. */
   readonly keyHash64: Hash64;
   readonly store: TreeStore;
   /** Whether a record is an aged tombstone, which listings must omit. */
@@ -129,7 +129,7 @@ export class ReplicaTrees implements BackgroundService {
       held.unsynced = false;
     }
     if (await this.#deps.records.isEmpty()) for (const held of partitions.all) partitions.complete(held);
-    // Remove unusable trees now, because later writes to their partitions wouldn't invalidate them.
+    // Remove unusable trees now. Otherwise they would stay on disk even after later writes made them stale.
     await Promise.all(useless.map((partition) => this.#deps.store.remove(partition)));
   }
 
@@ -211,7 +211,7 @@ export class ReplicaTrees implements BackgroundService {
     held.changedAt = this.#looks;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
-    // The old record is counted in the wrong tree, and `hasRecordsOf` may miss it after this change.
+    // The old record is counted in the wrong tree, and `hasRecordsOf` may miss it after this change, so force a rebuild.
     if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
       held.built = false;
     // An unbuilt partition has no trees to update until its rebuild starts.
@@ -272,7 +272,7 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
     const { damaged: corrupt = new Set() } = held;
-    // The last rebuild already accounts for the corrupt records that it found. If it found too many, wait for the periodic rebuild.
+    // Skip records that the last rebuild already found corrupt. If it found too many to track, wait for the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
@@ -334,7 +334,7 @@ export class ReplicaTrees implements BackgroundService {
     return { entries, more: false };
   }
 
-  /** Uses the current buckets, because the map may change during a listing. */
+  /** Whether the record is in the owner class. Uses the current buckets, because the map may change during a listing. */
   #isOf(ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
     const { buckets } = this.#held;
     const tree = buckets.ofRecord(recordKey);
@@ -427,7 +427,7 @@ export class ReplicaTrees implements BackgroundService {
     const { doubted } = held;
     if (!held.built || doubted.length === 0) return false;
     const isWrong = await hasRecordsOf(this.#deps, held.id, doubted);
-    // The map changed during the search, and has requeued the partition if necessary.
+    // The map changed during the search. That change has already requeued the partition if necessary.
     if (this.#held.of(held.id) !== held || held.doubted !== doubted) return true;
     // A concurrent write may also have cleared `built`.
     if (isWrong) held.built = false;
@@ -443,7 +443,7 @@ export class ReplicaTrees implements BackgroundService {
     if (held !== undefined) this.#enqueue(held.id);
   }
 
-  /** Removes the stored trees. No later write can reach the disk without this removal. */
+  /** Removes the stored trees. The removal is queued first, so no later write can reach the disk ahead of it. */
   #forget(held: HeldPartition): void {
     held.stored = false;
     this.#deps.store.remove(held.id).catch(this.#deps.onError);

@@ -24,7 +24,7 @@ export async function storeQuiet(
   }
   const stored: Promise<void>[] = [];
   for (const [at, held] of quiet.entries()) {
-    // Storing a thousand at once would delay clients.
+    // Saving a thousand partitions at once would delay clients.
     if (at > 0 && at % storedPerTick === 0) await yieldToEventLoop(env.timers);
     // The partition or the map may have changed during an await.
     if (held.unsynced || !isQuiet(held, before) || partitions.of(held.id) !== held) continue;

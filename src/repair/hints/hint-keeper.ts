@@ -1,6 +1,7 @@
 /**
- * Stores hints for replicas that missed a write, or that this node is a fallback for (Dynamo, section 4.6). No client waits for the
- * first kind, so their pending bytes are limited. Excess hints are dropped and counted, and anti-entropy fills the gap.
+ * Stores hints for replicas that missed a write, and for replicas that this node is a fallback for (Dynamo, section 4.6). No client
+ * waits for the first kind of hint, so there is no backpressure and their pending bytes are capped. Excess hints are dropped and
+ * counted, and anti-entropy fills the gap.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -65,7 +66,8 @@ export class HintKeeper {
   }
 
   /**
-   * Stores a hint in the background for a replica that missed a write. Without `sync`, it survives a crash but not a power loss.
+   * Stores a hint in the background for a replica that missed a write. Without `sync`, the hint survives a process crash but not a
+   * power loss.
    */
   missed(target: NodeId, { recordKey, bucket }: HintedKey, record: Uint8Array, sync: boolean): void {
     const { hints, peers, log } = this.#deps;

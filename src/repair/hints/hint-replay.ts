@@ -83,7 +83,7 @@ export interface HintReplayOptions {
   readonly writesEndMs: number;
 }
 
-/** Allows for a slow disk. A hint that times out is resent in the next run. */
+/** The timeout for sending one hint, long enough for a slow disk. A hint that times out is resent in the next run. */
 const timeoutMs = 5_000;
 /** The number of entries read from the age index at once. */
 const pageSize = 128;
@@ -116,7 +116,7 @@ export class HintReplay implements BackgroundService {
   readonly #strays: MisplacedHints;
   /** For each target, the position in the age index up to which all remaining hints are exempt from expiry. */
   readonly #swept = new Map<NodeId, HintOrder>();
-  /** For each target, the number of dropped hints for acknowledged writes that haven't been logged yet. */
+  /** For each target, how many dropped hints for acknowledged writes have yet to be logged. */
   readonly #countedDropped = new Map<NodeId, number>();
   readonly #tasks: TaskGroup;
   #confirmed = 0;
@@ -244,7 +244,7 @@ export class HintReplay implements BackgroundService {
     await throttle.take(1, bytes);
   }
 
-  /** Rereads a hint and sends it. While it waited, its key may have moved, or its bucket may have been deleted and recreated. */
+  /** Rereads a hint and sends it. During the wait, the key may have moved, or its bucket may have been deleted and recreated. */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
     const replicas = this.#receiversOf(recordKey);
@@ -283,9 +283,9 @@ export class HintReplay implements BackgroundService {
       !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
         isSettled(layout.map.settled, actor),
       );
-    // The hint stores a watermark only for its original target, so save its first attempt until a replica is up.
+    // Only the first attempt can carry watermarks for nodes other than the original target, so don't waste it if no replica is up.
     if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
-    // If the hint was sent before, its watermark belongs to another store and can't be used.
+    // If the hint was sent before, its watermark belongs to the original target's store and doesn't apply to these replicas.
     const marked = replicas?.map((replica) => ({
       home: replica,
       receiverMark: isUnsent ? peers.storedMarkOf(replica) : 0,
@@ -323,8 +323,8 @@ export class HintReplay implements BackgroundService {
   }
 
   /**
-   * Marks a hint as sent. A write that only this store knows can't have been deleted, however old it is, but that changes once it's
-   * sent. The key's hints for all targets are marked, because the first receiver may forward the write.
+   * Marks a hint as sent. A write that only this store knows about can't have been deleted, however old it is. That guarantee ends
+   * once the write is sent. This marks the key's hints for all targets, because the first receiver may forward the write.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
     const { hints, peers } = this.#deps;
@@ -353,7 +353,7 @@ export class HintReplay implements BackgroundService {
         // Keep the hint, and continue with the later ones.
         run.refused++;
         if (!isOwn) this.#strays.leave(target);
-        // The target rejects the hint until the key is repaired, and no read may ever trigger that repair.
+        // The target rejects the hint until the key is repaired. Request the repair, because a read might never trigger it.
         const bucket = layout.bucketOf(recordKey);
         if (bucket !== undefined) coordinator.repairLater(bucket, recordKey);
         return;
@@ -372,7 +372,7 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /** Drops expired hints. Expiry uses the wall clock, so a clock jump lengthens or shortens their lifetime. */
+  /** Drops expired hints. Expiry uses the wall clock, so a clock jump lengthens or shortens the lifetime of hints. */
   async #sweep(): Promise<void> {
     const { hints, env } = this.#deps;
     const oldestMicros = env.clock.wallMicros() - this.#options.ageMsMax * 1_000;

@@ -1,7 +1,7 @@
 /**
- * Decides which hints a membership change must wait for: those that counted toward an acknowledged write, because they may be its
- * only copy. After the change, the new replicas might reject a hint that was meant for a former replica, and a departing node would
- * take its hints with it. `HintReplay` delivers them.
+ * Decides which hints a membership change must wait for. It waits for hints that counted toward an acknowledged write, because they
+ * may be the write's only copy. After the change, the new replicas might reject a hint that was meant for a former replica, and a
+ * departing node would take its hints with it. `HintReplay` does the actual delivery.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -53,7 +53,8 @@ export class HintTransfer {
   async waitsFor(signal: AbortSignal): Promise<NodeId | undefined> {
     const { hints, replay, env, log, layout } = this.#deps;
     this.#sinceMicros ??= env.clock.wallMicros();
-    // Clients may keep adding hints, so only a leaving node waits for newer ones. Other nodes replay them after the change.
+    // Clients may keep adding hints, so only a leaving node waits for hints stored after the wait began. Other nodes replay those
+    // hints after the change.
     const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : this.#sinceMicros;
     for (const target of [...hints.targets().keys()]) {
       if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, signal))) continue;

@@ -2,9 +2,9 @@
  * Executes writes at ANY or with sloppy handoff when none of the key's replicas is up. This node assigns the dot under its own
  * epoch, and stores the version as a durable hint for every replica (Dynamo, section 4.6).
  *
- * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any of them may be
+ * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any of those hints may be
  * missing, because it was delivered or didn't fit. The node therefore continues an epoch only if all targets have the same hint and
- * it created that entire hint. Otherwise it opens a new epoch, at the cost of a longer vector clock.
+ * this node created all of that hint. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -36,7 +36,7 @@ export interface HintedWriterDependencies {
 export interface HintedWriterOptions {
   /** The same record size limit as on a replica. A hint that is too large to send would block later hints. */
   readonly recordBytesMax: number;
-  /** The same limit as on a replica. */
+  /** The same limit on CRDT members as on a replica. */
   readonly membersMax: number;
 }
 
@@ -92,7 +92,8 @@ export class HintedWriter {
         },
         nowMicros: env.clock.wallMicros(),
         tick: (after) => clock.tick(after),
-        // No replica is available to expand the context's compacted epochs, so the version must name them to replace their writes.
+        // No replica is available to say which writes the context's compacted epochs cover. The version must therefore list those
+        // epochs, or it wouldn't replace their writes.
         needsClosed: true,
         membersMax: this.#options.membersMax,
       });
@@ -132,8 +133,8 @@ export class HintedWriter {
   }
 
   /**
-   * Merges this node's hints for the key. `complete` is true if all targets have the same hint and this node created all of it.
-   * Hints stored for other nodes may lack this node's own writes.
+   * Merges this node's hints for the key. `complete` is true if all targets have the same hint and this node created all of it. A
+   * hint that another node asked this node to store may lack this node's own writes.
    */
   #known(
     key: WrittenKey,

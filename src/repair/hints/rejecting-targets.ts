@@ -19,7 +19,7 @@ export interface RejectingTargetsDependencies {
 export interface RunResult {
   readonly confirmed: number;
   readonly refused: number;
-  /** False if the target was down, so that only misplaced hints were sent, to other nodes. */
+  /** False if the target was down. In that case, the replay only sent misplaced hints to other nodes. */
   readonly isUp: boolean;
 }
 
@@ -57,7 +57,7 @@ export class RejectingTargets {
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
-      // A target that is down rejects nothing, but the new replicas of its keys still may.
+      // A target that is down rejects nothing, but the new replicas of its keys may still reject its misplaced hints.
       if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }

@@ -1,6 +1,7 @@
 /**
  * Garbage-collects tombstones. It repeatedly scans the index in small batches, yielding to other work, and removes the records that
- * tombstone-policy.ts allows. A removal updates the Merkle trees atomically, and is skipped if the record has a pending write.
+ * tombstone-policy.ts finds deletable. A removal updates the Merkle trees atomically, and is skipped if the record has a pending
+ * write.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -30,7 +31,8 @@ export interface CollectionServices<Place> {
   /** `place` throws MalformedError for a key of an unknown bucket. */
   readonly records: { place(recordKey: Uint8Array): Place };
   /**
-   * Makes a linearizable key's leader check whether its tombstone can go, and delete an expired value. Rejects with EngineError.
+   * Asks a linearizable key's leader to collect the key's tombstone if possible, or to delete its value if that has expired.
+   * Rejects with EngineError.
    */
   readonly collectLinearizable: (place: Place, isForgettable: boolean) => Promise<void>;
 }

@@ -71,7 +71,9 @@ export type TombstoneState =
   /** The caller must pass `collected` to `TombstoneStore.raiseCollected` before removing the record. */
   | { readonly kind: 'deletable'; readonly collected: Collected };
 
-/** Pending arrivals are pruned when an exchange starts, and otherwise only once there are at least this many. */
+/**
+ * `#arriving` is pruned whenever an exchange starts. Between exchanges, it is pruned only once it has at least this many entries.
+ */
 const arrivingMin = 4_096;
 
 export class TombstonePolicy {
@@ -132,7 +134,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Returns the running time to record as an exchange's start, at most now. Earlier arrivals are on disk, so listings include them.
+   * Returns the running time to record as an exchange's start, which may be earlier than now. Every tombstone that arrived before
+   * that time is on disk, so listings include it.
    */
   exchangeStart(): number {
     this.#dropStored();
@@ -168,7 +171,7 @@ export class TombstonePolicy {
 
   /**
    * Whether this node allows the leader to collect a linearizable key's tombstone. All other replicas must have held the record
-   * long enough, and none may accept an older store.
+   * long enough, and their stores must be fenced against a rollback.
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -218,8 +221,9 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether a late hint is safe to accept despite the tombstones in `collected` (see `outlivesCollected` in core). Tombstones that
-   * name a store outside the key's replicas are retained (`#isKnownElsewhere`). Throws MalformedError for an invalid record.
+   * Whether a late hint is safe to accept even though the tombstones in `collected` are gone (see `outlivesCollected` in core).
+   * This relies on `#isKnownElsewhere`, which retains tombstones whose clocks name a store outside the key's replicas. Throws
+   * MalformedError for an invalid record.
    */
   outlives(place: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
     const replicas = this.#otherReplicasOf(place);
@@ -251,7 +255,7 @@ export class TombstonePolicy {
     const atMs = runningMs();
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
-    // If two writes are pending, keep the earlier time. Otherwise an exchange could start before the first one is on disk.
+    // If two writes are pending, keep the earlier time. Otherwise an exchange could claim to cover a write that isn't on disk yet.
     const arriving = this.#arriving.get(name);
     if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
     else arriving.lastMs = atMs;
@@ -262,13 +266,14 @@ export class TombstonePolicy {
     for (const [name, { recordKey }] of this.#arriving) {
       if (!this.#deps.replica.isPending(recordKey)) this.#arriving.delete(name);
     }
-    // With a slow disk, all entries may remain, and rechecking them on every arrival would stall the node.
+    // On a slow disk, pruning may remove nothing. Raise the threshold, because rechecking on every arrival would stall the node.
     this.#checkAt = Math.max(arrivingMin, 2 * this.#arriving.size);
   }
 
   /**
-   * Whether the record supersedes a write that another store may still hold undelivered, so that the tombstone must stay. Writes at
-   * ANY leave such dots when no replica is reachable. Dots of former replicas look the same until a membership change ends.
+   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. Such
+   * writes come from requests at ANY when no replica is reachable. Until a membership change ends, the dots of former replicas are
+   * indistinguishable from the dots of those writes.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;
@@ -293,7 +298,7 @@ export class TombstonePolicy {
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
     const { partition, recordKey } = place;
     const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
-    // The entry was lost, or an older release wrote the store. Record the arrival as of now.
+    // The index entry was lost, or the store was written by an older release. Treat the record as having just arrived.
     if (arrivedAtMs === undefined && !this.#arriving.has(mapKeyOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);
     }
@@ -301,7 +306,10 @@ export class TombstonePolicy {
     return { arrivedAtMs: arrivedAtMs && Math.max(arrivedAtMs, this.#bucketSince(recordKey)), ...compared };
   }
 
-  /** Exchanges from before a bucket was created didn't cover records left by an earlier bucket with the same name. */
+  /**
+   * Returns when the record's bucket was created, or 0 if that was before startup. Earlier exchanges didn't cover any records left
+   * behind by a deleted bucket with the same name.
+   */
   #bucketSince(recordKey: Uint8Array): number {
     if (this.#bucketSinceMs.size === 0) return 0;
     return this.#bucketSinceMs.get(bucketNameOf(recordKey)) ?? 0;
