@@ -1,5 +1,5 @@
 /**
- * gRPC message framing. Each message follows a prefix of one compression flag byte and a four-byte big-endian length
+ * gRPC message framing. Each message has a five-byte prefix: a compression flag and a four-byte big-endian length
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
  *
  * The CLI loads this module on every command, so it must not import anything that slows down startup.

@@ -48,7 +48,7 @@ export interface FormatAgreementDependencies {
 }
 
 export interface FormatAgreementOptions {
-  /** The generation of this process, as in its handshake. */
+  /** The generation that this process reports in its handshake. */
   readonly generation: number;
   /** Makes the node switch to this format even if nothing needs it. Tests use it to simulate another release. */
   readonly forcedFormat?: number | undefined;
@@ -93,7 +93,7 @@ export class FormatAgreement {
     consider();
   }
 
-  /** The newest format that may be written, because every member can read it and will remain able to. */
+  /** The newest format that may be written. Every member can read this format and can't be downgraded below it. */
   get writable(): number {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
@@ -108,7 +108,8 @@ export class FormatAgreement {
   consider(): void {
     const { identity, layout } = this.#deps;
     const reads = this.#target();
-    // A new store trusts any member that already writes the format, because another member may be unreachable.
+    // If any member may already write a format, so may this node. This spares a new store from waiting for every member, some of
+    // which may be unreachable.
     const written = Math.max(...layout.others.map(({ id }) => writtenIn(this.#newsOf(id))));
     if (written > this.writable && written <= identity.format) this.#noteWritten(written);
     if (this.writable >= reads) return;
@@ -131,7 +132,7 @@ export class FormatAgreement {
     return this.#options.forcedFormat ?? targetFormat(identity.format, optional, othersRead);
   }
 
-  /** Makes this node want every optional format that another member's store has. */
+  /** Marks an optional format as wanted on this node if the given member's store already has that format. */
   #follow(node: string): void {
     const { closing, onDemand } = this.#deps;
     const format = Number(this.#newsOf(node)?.split(' ')[0] ?? firstFormat);

@@ -40,7 +40,10 @@ export class FormatOnDemand {
     return this.#deps.format;
   }
 
-  /** True if a request is waiting for the format, or another member has it. A rejected request doesn't prevent a downgrade. */
+  /**
+   * True if a request is waiting for the format, or another member's store has the format. A request that was rejected no longer
+   * counts, so it doesn't prevent a downgrade.
+   */
   get isWanted(): boolean {
     return this.#isTaken || this.#waiting.size > 0;
   }
@@ -91,7 +94,7 @@ export class FormatOnDemand {
     });
     if (isOpened) return;
     this.#rejectedFor = this.#obstacles();
-    // There are no obstacles, so the negotiation is still in progress.
+    // No member is blocking the switch, so the negotiation just hasn't finished yet.
     if (this.#rejectedFor === '') throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
     throw rejectionFor(this.#rejectedFor);
   }

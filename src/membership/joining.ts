@@ -1,4 +1,4 @@
-/** Tracks when a starting node has joined: once its peers have responded or, if required, have approved its store. */
+/** Tracks whether a starting node has joined. It joins once its peers have responded or, if required, have approved its store. */
 
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -7,9 +7,9 @@ import type { Logger } from '../observe/log.ts';
 export interface JoiningDependencies {
   readonly env: Env;
   readonly log: Logger;
-  /** The nodes that must approve this node's store before it serves anything. There is no timeout. Usually empty. */
+  /** The nodes that must approve this node's store before it serves any requests. Usually empty. This wait has no timeout. */
   readonly judges: ReadonlySet<NodeId>;
-  /** The condition for approval, as the end of the sentence "this node will not serve requests until n1, n2 ...". */
+  /** Describes the condition for approval. Completes the log message "this node will not serve requests until n1, n2 ...". */
   readonly assessment: string;
 }
 
@@ -53,12 +53,12 @@ export class Joining {
     return !this.#stopped && this.#timer !== undefined && this.#awaited.size === 0;
   }
 
-  /** True if this node's store needs or needed approval. */
+  /** True if this node's store required approval at startup, whether or not it has been approved since. */
   get isChecked(): boolean {
     return this.#deps.judges.size > 0;
   }
 
-  /** Records a peer's first response, which must be an acceptance if the store needs approval. */
+  /** Records a peer's first response. If the store needs approval, call this only when the peer has accepted the store. */
   answered(node: NodeId): void {
     if (this.#awaited.delete(node) && this.#awaited.size === 0) this.#join();
   }

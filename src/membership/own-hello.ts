@@ -8,7 +8,10 @@ import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { compatibilityOf } from '../peer-link/compatibility.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 
-/** Returns functions for the current handshake and for the digest of its whole configuration. `reads` is the newest readable format. */
+/**
+ * Returns two functions: one builds the current handshake, and the other returns the digest of the full configuration. `reads` is
+ * the newest storage format that this node can read.
+ */
 export function ownHello(
   layout: ClusterLayout,
   identity: Pick<IdentityStore, 'format' | 'replicaId' | 'openedAtMark' | 'former'>,
@@ -31,14 +34,14 @@ export function ownHello(
       clusterId,
       nodeId: layout.self.id,
       replicaId: identity.replicaId,
-      // The cluster map may have been created from a different configuration than this node's file.
+      // Send the configuration that the cluster map was created from, which may differ from this node's configuration file.
       configuration: layout.map.origin,
       softwareVersion,
       generation,
       openedAtMark: identity.openedAtMark,
       formerReplicaId: identity.former?.replicaId ?? 0,
       formerMark: identity.former?.mark ?? 0,
-      // Version 1 is omitted, so that an older release sees the same handshake as its own.
+      // Map version 1 is omitted, so that the handshake looks exactly like that of an older release.
       mapNumber: layout.version === 1 ? 0 : layout.version,
       address,
       layoutDigest: digests().withoutAddresses,

@@ -1,10 +1,10 @@
 /**
- * Finds members that have moved to another address, without a quorum.
+ * Finds members that have moved to another address. This doesn't require a quorum.
  *
- * While a member is unreachable, this node tries every other address that it knows for the member: from the member's handshake,
- * from gossip, from the configuration, from the cluster map, and the `--join` seeds. It switches only to an address at which the
- * member has just responded, and never away from a process that is up. So an outdated source does no harm, and a second process
- * with the same node id cannot take over from the first.
+ * While a member is unreachable, this node tries every other address that it knows for the member. These come from the member's
+ * handshake, gossip, the configuration, the cluster map and the `--join` seeds. This node switches to an address only if the member
+ * has just responded there, and never switches away from a process that is up. A stale address is therefore harmless, and a second
+ * process with the same node ID can't take over from the first.
  */
 
 import type { Config } from '../config/config.ts';
@@ -49,7 +49,10 @@ type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
 
 /** The delay between two probes of one address. */
 const retryMs = 1_000;
-/** A rejected process reconnects more often than this, so the alarm lasts as long as the process runs. */
+/**
+ * How long the duplicate ID alarm lasts after a rejection. A rejected process reconnects more often than this, so the alarm stays
+ * active for as long as that process runs.
+ */
 const duplicateAlarmMs = 10_000;
 
 export class PeerLocator {
@@ -58,9 +61,9 @@ export class PeerLocator {
   readonly #configured: ReadonlyMap<string, MemberAddress>;
   readonly #seeds: readonly Endpoint[];
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
-  /** The last address that each member has announced, if it differed from the one in use. */
+  /** The last address that each member has announced, if it differed from the address that this node was using. */
   readonly #announced = new Map<string, MemberAddress>();
-  /** For each endpoint, the function that cancels its probe or the delay after it. */
+  /** For each endpoint, a function that cancels the probe in flight or the delay before the next probe. */
   readonly #probes = new Map<string, () => void>();
   readonly #duplicates = new Map<string, { readonly hello: Hello; readonly atMs: number }>();
   #saved: string;
@@ -98,7 +101,7 @@ export class PeerLocator {
     for (const node of this.#announced.keys()) if (!layout.isMember(node)) this.#announced.delete(node);
     const moved = [...layout.relocated].map(([node, address]) => [node, encodeAddress(address)]);
     const text = JSON.stringify(Object.fromEntries(moved));
-    // The store's own listeners report a failure and stop the node.
+    // A failed save is only logged at debug level, because the store's own listeners report the failure and stop the node.
     if (text !== this.#saved)
       identity
         .savePeerAddresses(text)
@@ -108,8 +111,8 @@ export class PeerLocator {
   }
 
   /**
-   * Records the address in a member's handshake, and returns the reason to reject it, if any. `own` is this node's handshake on
-   * that channel.
+   * Records the address in a member's handshake, and returns the reason to reject the handshake, if any. `own` is this node's
+   * handshake on the same channel.
    */
   admit(hello: Hello, own: Hello): string | undefined {
     const { nodeId: node } = hello;
@@ -228,8 +231,9 @@ export class PeerLocator {
   }
 
   /**
-   * Two clusters may share their ID and node names, and differ only in their addresses. So a node whose first cluster map has
-   * different addresses must have the store that this node knows, a copy of it, or an empty one.
+   * Two clusters may have the same ID and node names, and differ only in their addresses. If a peer's first cluster map has
+   * different addresses than this node's, the peer is accepted only if its store is empty, is the one that this node last saw, or
+   * is a copy of that store.
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;

@@ -44,7 +44,7 @@ const envelopeBytes = 64 * 1024;
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
-/** How many heartbeat intervals a starting node waits for its peers. It's ample for a handshake, but barely delays startup. */
+/** How many heartbeat intervals a starting node waits for its peers. This is enough for a handshake and barely delays startup. */
 const joinIntervals = 2;
 /** How long a former member stays connected. Its calls are rejected for using an old map, which prompts it to fetch the new one. */
 const formerMemberGraceMs = 10_000;
@@ -179,8 +179,8 @@ export class Peers {
   /**
    * Resolves when every peer has accepted or rejected the first handshake or proved unreachable, or after two heartbeat intervals
    * at the latest. By then, any reachable peer has detected whether this store was rolled back, so no dots may be assigned earlier.
-   * A store with data from another replica ID instead waits indefinitely for all `judges` to approve it, which makes `checked`
-   * true.
+   * If the store has data from another replica ID, the promise instead stays pending until all `judges` have approved the store.
+   * `checked` then becomes true.
    */
   get joined(): Promise<void> {
     return this.#joining.joined;
@@ -219,8 +219,8 @@ export class Peers {
   }
 
   /**
-   * Returns the link to a member. Don't cache it across maps, because it's closed when the member leaves or moves. Calls on a
-   * closed link end as `not-sent`. Returns a closed link for a nonmember.
+   * Returns the link to a member, or a closed link for a nonmember. Don't cache the link across map changes, because it's closed
+   * when the member leaves or moves. Calls on a closed link end as `not-sent`.
    */
   link(node: NodeId): PeerLink {
     return this.#links.get(node)?.data ?? this.#closedLink;

@@ -55,7 +55,7 @@ export function guardStore(
       identity.retire(new EngineError('set-back', message)).catch(onFailed);
     },
     onOutdated: (reason, peer) => {
-      // When two parts of a cluster have declared each other lost, neither can make the other discard its data.
+      // If two parts of a cluster have declared each other lost, neither part may force the other to discard its data.
       if (isLost(layout.map, peer)) return;
       const decide = (): void => {
         if (!mustDiscard(layout.map, ownStore(), peer.mapNumber)) return;

@@ -1,9 +1,9 @@
 /**
  * Detects peer stores that were rolled back below the file system, for example by restoring a volume or machine snapshot. Such a
- * store can't detect this itself. Its peers can, because they have seen a later watermark than the one that it opened with.
+ * store can't detect the rollback itself. Its peers can, because they have seen a later watermark than the one it had at startup.
  *
  * There are no false positives, because a node announces a watermark only once it's on stable storage. A rollback goes undetected
- * if no running peer has seen the store, or if the store lost only the writes after its last watermark (1.5 s).
+ * if no running peer has seen the store, or if the store lost only the writes since its last watermark (about 1.5 s of writes).
  */
 
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -11,20 +11,26 @@ import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 interface Heard {
   /** The greatest watermark that any process of this store has sent. */
   greatest: number;
-  /** The result for each generation, fixed when it first appeared because later processes send greater watermarks. */
+  /**
+   * The result of the rollback check for each generation. It's never recomputed, because later processes send higher watermarks.
+   */
   readonly verdicts: Map<number, string | undefined>;
 }
 
-/** The maximum number of stores to track, evicting the oldest first. A cluster has one per node, plus one per replaced store. */
+/**
+ * The maximum number of stores to track. The oldest is evicted first. A cluster has one store per node, plus any replaced stores.
+ */
 const storesMax = 4_096;
 
-/** The maximum number of processes to track per store. It exceeds the number that can still have frames in flight. */
+/** The maximum number of processes to track per store. Far fewer than this can still have frames in flight. */
 const openingsMax = 16;
 
 export class StoreWitness {
   readonly #stores = new Map<number, Heard>();
 
-  /** Records a watermark that this node saw before it restarted. The process that sent it is exempt from the check. */
+  /**
+   * Records a watermark that this node saw before it restarted. The peer process that sent the watermark is exempt from the check.
+   */
   remember(replicaId: number, generation: number, mark: number): void {
     const heard = this.#stores.get(replicaId) ?? { greatest: 0, verdicts: new Map() };
     dropOldest(this.#stores, storesMax);

@@ -1,6 +1,6 @@
 /**
- * Tracks the newest durable watermark of each peer's store, which heartbeats carry in both directions. The watermark shows which of
- * the writes that the peer accepted are guaranteed to have survived.
+ * Tracks the newest durable watermark of each peer's store. Heartbeats carry watermarks in both directions. A peer's watermark
+ * shows which of its accepted writes are guaranteed to be durable.
  */
 
 import { type HandshakeStore, startedBefore } from '../core/membership/store-process.ts';

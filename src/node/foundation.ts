@@ -19,7 +19,7 @@ export interface Foundation {
   readonly log: Logger;
   readonly metrics: Metrics;
   readonly layout: ClusterLayout;
-  /** Hashes record keys. It caches the last hash, because the coordinator and the replica hash the same key in succession. */
+  /** Hashes record keys. It caches the last hash, because the coordinator and then the local replica hash the same key. */
   readonly keyHash64: Hash64;
   /** Counts the client requests in flight, across all parts that accept requests. */
   readonly admission: Admission;

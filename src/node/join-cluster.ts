@@ -26,15 +26,15 @@ import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';
 
-/** A founding member waits this long for a seed that accepts the connection but doesn't respond. */
+/** How long a founding member waits for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
 
 export interface JoinedCluster {
   /** The configuration with the members and buckets of the cluster. */
   readonly config: Config;
   /**
-   * The value for `NodeOverrides.joined`. A founding member that can't reach any other member starts from its configuration file
-   * instead.
+   * The value for `NodeOverrides.joined`. It's absent for a founding member that can't reach any other member, which starts from
+   * its configuration file instead.
    */
   readonly joined?: ClusterMap;
 }
@@ -62,7 +62,7 @@ export async function joinCluster(
   const stored = await readStored(config, openEngine);
   if (stored.map !== undefined) requireMember(stored.map, self.id, config.storage.path);
   const known = knownCluster(config, stored);
-  // Continue only if the map has another member that could send this node a newer map.
+  // Skip the seeds only if the stored map lists another member, because that member can send this node any newer map.
   if (known?.joined !== undefined && membersOf(known.joined).length > 1) return known;
   const metrics = new Metrics({ processMetrics: false });
   // The node doesn't know the cluster's ID or its members yet, but it does know the cluster's CA.
@@ -115,15 +115,17 @@ export async function joinCluster(
 
 interface Stored {
   readonly map?: ClusterMap | undefined;
-  /** Whether the node has ever served from this data directory. If it has and there is no map, it's a founding member. */
+  /** Whether the node has ever served requests from this data directory. If it has and there is no map, it's a founding member. */
   readonly hasServed: boolean;
 }
 
-/** Returns the cluster that a member can start with when it can't reach any other member. */
+/**
+ * Returns the configuration and map to start with if no other member is reachable, or `undefined` if the node must wait to join.
+ */
 function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster | undefined {
   if (map !== undefined) return { config: underMap(config, map), joined: map };
   const { founding } = config;
-  // A configuration without other members may belong to a joining node.
+  // A configuration that lists no other members may belong to a joining node, so it doesn't describe the cluster.
   const isWhole = founding !== undefined && founding.members.length > 1;
   return hasServed && isWhole ? { config: { ...config, ...founding } } : undefined;
 }
@@ -138,8 +140,8 @@ function heardOf(config: Config, { map, hasServed }: Stored, joined: ClusterMap)
 }
 
 /**
- * Asks the seeds for a newer map that this member may have missed. A response isn't required, because after a full shutdown all
- * nodes would wait for each other.
+ * Asks the seeds for a newer map that this member may have missed. The node starts even if no seed responds. Otherwise, all nodes
+ * would wait for each other after a full shutdown.
  */
 async function askSeeds(
   dependencies: { readonly env: Env; readonly network: Network },
@@ -173,12 +175,12 @@ function underMap(config: Config, map: ClusterMap): Config {
   };
 }
 
-/** The configuration decides where this node listens, because the node may have moved since the map was made. */
+/** Replaces this node's address with the configured one, because the node may have moved since the map was created. */
 function withOwnAddress(config: Config, members: readonly MapMember[]): readonly MapMember[] {
   return membersAt(members, ({ id }) => (id === config.node ? ownMember(config) : undefined));
 }
 
-/** Reads the data directory. It has no map if it's new or its cluster has never changed. */
+/** Reads the data directory. A directory has no map if it's new or if the cluster has never changed. */
 async function readStored({ storage }: Config, openEngine: OpenEngine | undefined): Promise<Stored> {
   if (storage.engine === 'memory' || (openEngine === undefined && !existsSync(storage.path)))
     return { hasServed: false };

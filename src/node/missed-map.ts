@@ -19,14 +19,14 @@ export async function followMissedMap(
   learnFrom: LearnFrom,
 ): Promise<void> {
   if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
-  // A node that knows no other member stops immediately, because it would acknowledge writes alone.
+  // A node that knows of no other members stops immediately. Otherwise, it would acknowledge writes without replicating them.
   if (layout.others.length > 0) {
     const address = decodeAddress(caller.address);
     const learning = layout.others.map(({ id }) => learnFrom(id));
     if (address !== undefined) learning.push(learnFrom(caller.nodeId as NodeId, address));
     await Promise.all(learning);
-    // The next handshake triggers another attempt. But a 0.2.0 caller doesn't announce its address, so an empty node whose known
-    // members are all gone would wait indefinitely.
+    // If the fetch failed, the next handshake triggers another attempt. But a caller on release 0.2.0 doesn't announce its address,
+    // so an empty node would retry forever if all the members that it knows are gone. Stop the node in that case.
     const isStuck = address === undefined && !layout.isMember(caller.nodeId);
     if (!isStuck || layout.newest > 1 || identity.openedAtMark > 0) return;
   }

@@ -49,7 +49,7 @@ export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): Node
   };
 }
 
-/** Rounds tiny values to 0, because phi never quite reaches it and `1.3e-15` looks meaningful. */
+/** Rounds tiny values to 0. Phi never quite reaches 0, and a value such as `1.3e-15` would only confuse operators. */
 export function shownPhi(phi: number): number {
   return phi < 1e-6 ? 0 : phi;
 }
@@ -115,7 +115,7 @@ function reasonWithoutVote({ storeRebuild, storeCatchUp, layout }: NodeParts): s
 const hintShareAlarming = 0.8;
 /**
  * Anti-entropy should succeed with every live peer in each interval. An alarm is raised after this many intervals without success,
- * but no sooner than a minute.
+ * or after one minute if that is longer.
  */
 const intervalsAlarming = 10;
 const exchangeMsAlarming = 60_000;

@@ -54,15 +54,15 @@ export class Node {
     const { layout } = parts;
     layout.onChange((map, before) => {
       const { id } = layout.self;
-      // In all other cases, the store stops with an error (membership/store-guard.ts).
+      // If the node is removed in any other way, the store stops with an error (membership/store-guard.ts).
       if (!layout.isMember(id) && hasTransferredAllData(id, map, before)) this.#removed.resolve();
     });
   }
 
   /**
-   * Opens the HTTP port, the store, the peer links and finally the client port. Rejects with EngineError or IdentityError for a
-   * problem with the data directory, or NetworkError for a port, and leaves nothing open. Rejects with StartAbortedError if `givenUp`
-   * resolves while the node is waiting for its peers.
+   * Opens the HTTP port, the store, the peer links and finally the client port. Rejects with EngineError or IdentityError if the
+   * data directory is unusable, with NetworkError if a port can't be opened, and with StartAbortedError if `givenUp` resolves while
+   * the node is waiting for its peers. Nothing is left open after a failure.
    */
   static async start(
     config: Config,
@@ -149,8 +149,8 @@ export class Node {
   async #join(givenUp: Promise<unknown> | undefined): Promise<void> {
     const { peers, store } = this.#parts;
     await peers.start(this.#parts.peerCalls);
-    // Wait before saving a new watermark. Otherwise, a start that no peer has checked could hide a rollback from the next start. A
-    // store that a peer rejects stops waiting immediately.
+    // Wait for the peers before saving a new watermark. Otherwise, the new watermark could hide a rollback that no peer has had a
+    // chance to detect. The wait ends immediately if a peer rejects the store.
     const failure = await Promise.race([
       peers.joined,
       this.#failed.promise,

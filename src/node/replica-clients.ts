@@ -6,7 +6,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 
-/** `linkOf` is called again after each new map and whenever a member has moved, because both replace links. */
+/** Caches one client per node. A new map or a moved member may replace links, so either event clears the cache. */
 export function replicaClients(
   layout: Pick<ClusterLayout, 'onChange' | 'onRelocation'>,
   local: ReplicaClient,

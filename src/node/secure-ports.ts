@@ -15,7 +15,7 @@ import { Gate, type GateOptions } from '../tls/gate.ts';
 
 export interface SecurePorts {
   readonly certificates: Certificates;
-  /** Each gate is `undefined` if its port accepts plaintext from any caller. */
+  /** The gates of the three ports. A gate is `undefined` if its port accepts plaintext from any caller. */
   readonly clients: Gate | undefined;
   readonly http: Gate | undefined;
   readonly peers: PeerSockets | undefined;
@@ -92,7 +92,7 @@ export function securePorts(
             certificates: clientCertificates,
             protocol: 'http/1.1',
             servesUnauthenticated: true,
-            // This port accepts few connections, and health probes must always get one.
+            // This port allows only a few connections, and health probes must always be able to connect.
             handshakesMax: httpConnectionsMax / 2,
           }),
     peers:
@@ -105,10 +105,11 @@ export function securePorts(
               gate: gate('peer', {
                 tls: peers === 'required' ? 'required' : 'optional',
                 certificates: 'required',
-                // Unknown callers learn nothing about the cluster. The handshake that follows identifies the node.
+                // Require a node certificate, so that unknown callers learn nothing about the cluster. The peer handshake later
+                // checks which node the caller is.
                 problemOf: (caller) => nodeNameProblem(caller, undefined, names),
                 protocol: 'h2',
-                // Every other node may open all its channels at once.
+                // Leave room for all the other nodes to open all their channels at once.
                 handshakesMax: bounds.handshakesMax + peerChannels.length * members.length,
               }),
             },

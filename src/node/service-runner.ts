@@ -2,13 +2,13 @@ import type { BackgroundService } from '../env/background-service.ts';
 import { WatermarkWriter } from '../storage/watermark-writer.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
-/** Starts a node's background services, and stops them in an order that is safe for its data. */
+/** Starts a node's background services, and stops them in an order that keeps the node's data safe. */
 export class ServiceRunner {
   readonly #parts: NodeParts;
   readonly #watermark: WatermarkWriter;
-  /** These keep running while the client port drains, because requests in flight may need them. */
+  /** The services that keep running while the client port drains, because requests in flight may need them. */
   readonly #dataServices: readonly BackgroundService[];
-  /** These stop first, so that no client waits for work that this node won't finish. */
+  /** The services that stop first, so that no client waits for work that this node won't finish. */
   readonly #controlServices: readonly BackgroundService[];
 
   constructor(parts: NodeParts) {
@@ -46,8 +46,8 @@ export class ServiceRunner {
     const stopping = this.#controlServices.map((service) => service.stop());
     await drain();
     stopping.push(...this.#dataServices.map((service) => service.stop()));
-    // Closing the peer links fails the services' calls in flight. The links must also close before the store. Otherwise, the store
-    // could reject a write that is still sent to a peer, and the next process would reuse its dot.
+    // Closing the peer links fails the services' calls in flight. The links must also close before the store does. Otherwise, a
+    // write that the closed store rejects could still reach a peer, and the next process would reuse that write's dot.
     await this.#parts.peers.stop();
     await Promise.all(stopping);
     // The trees are saved last, after every service that can change a record has stopped.

@@ -18,11 +18,11 @@ export interface AcceptorDependencies {
 export interface AcceptorOptions {
   /** The time limit for a caller to send its handshake. */
   readonly helloTimeoutMs?: number;
-  /** The maximum number of streams, including those without a handshake. Default 4,096. */
+  /** The maximum number of streams, including those that haven't completed the handshake. Default 4,096. */
   readonly streamsMax?: number;
 }
 
-/** A channel's own reason to reject a caller. The flags order the caller to stop using its store. */
+/** A channel-specific reason to reject a caller. The flags tell the caller to stop using its store. */
 export type Rejection = Pick<HelloReply, 'refusal'> & Partial<Pick<HelloReply, 'setBack' | 'outdated'>>;
 
 /** Tracks the incoming streams of one channel. The channel reads and writes their frames. */
@@ -54,7 +54,7 @@ export class Acceptor {
 
   /**
    * Checks the handshake in a stream's first frame, and returns the reply to send. If the reply is a rejection, the channel must
-   * close the stream after sending it. `check` is the channel's own check of a caller that has passed the common ones.
+   * send it and then close the stream. `check` is a channel-specific check that runs after the common checks have passed.
    */
   handshake(
     stream: FrameStream,

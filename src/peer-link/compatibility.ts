@@ -1,13 +1,13 @@
 /**
- * Decides which releases can communicate. A node supports a range of peer protocol versions, and reads all storage formats up to
- * its newest. The two are numbered separately. The protocol version covers frames, and two nodes use the newest version that both
- * support. The storage format covers records, which are sent exactly as they are stored.
+ * Decides which releases can communicate. A node supports a range of peer protocol versions, and can read every storage format up
+ * to some maximum. Protocol versions and storage formats are numbered separately. The protocol version covers frames, and two nodes
+ * use the newest version that both support. The storage format covers records, which are sent exactly as they are stored.
  */
 
 import { firstFormat } from '../core/membership/storage-format.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
-/** The supported protocol versions. Raise `oldest` only when no supported release needs it. */
+/** The supported protocol versions. Raise `oldest` only when no supported release still needs that version. */
 export const peerProtocol = { oldest: 3, newest: 3 } as const;
 
 /** The handshake fields that describe a release. Older releases omit some of them, so defaults apply. */
@@ -21,7 +21,9 @@ type Release = Pick<
   | 'newestStorageFormat'
 >;
 
-/** Returns this release's handshake fields. Defaults are omitted, so that an older release sees the same handshake as its own. */
+/**
+ * Returns this release's handshake fields. Default values are omitted, so that the handshake looks like that of an older release.
+ */
 export function compatibilityOf(formats: {
   readonly holds: number;
   readonly reads: number;
@@ -50,7 +52,10 @@ export function incompatibility(one: Release, other: Release): string | undefine
   return unreadable(one, other) ?? unreadable(other, one);
 }
 
-/** A node would treat a record in an unknown format as corrupt, and ask the other replicas to replace it. */
+/**
+ * Returns an error message if `reader` can't read the format of `holder`'s store. A node would treat a record in an unknown format
+ * as corrupt, and ask the other replicas to replace it.
+ */
 function unreadable(reader: Release, holder: Release): string | undefined {
   const reads = newestFormatOf(reader);
   const holds = formatOf(holder);

@@ -14,7 +14,7 @@ export interface DialerDependencies {
   readonly hello: () => Hello;
 }
 
-/** The node that must respond, and its address. */
+/** The node to connect to, and its address. */
 export interface DialTarget {
   readonly peer: string;
   readonly address: { readonly host: string; readonly port: number };
@@ -24,9 +24,9 @@ export interface DialerOptions extends DialTarget {
   readonly channel: PeerChannel;
   /** The time limit for connecting and completing the handshake. */
   readonly helloTimeoutMs?: number | undefined;
-  /** The delays between attempts. Without it, the dialer closes when its first stream ends. */
+  /** The delays between connection attempts. If this is omitted, the dialer closes when its first stream ends. */
   readonly backoff?: Backoff;
-  /** If set, the attempt after a rejection comes within half to all of this time, instead of after the backoff delay. */
+  /** If set, the dialer waits 50% to 100% of this time after a rejection, instead of the backoff delay. */
   readonly rejectedRetryMs?: number;
 }
 
@@ -54,7 +54,7 @@ export interface DialedChannel<Response> {
   firstFrame(hello: Hello): Uint8Array;
   /** Throws if the frame is invalid. */
   decode(frame: Uint8Array): Response;
-  /** The channel's own check of a peer that has passed the common ones. Returns the reason to reject the peer. */
+  /** A channel-specific check that runs after the common checks have passed. Returns the reason to reject the peer, if any. */
   check?(peer: Hello): string | undefined;
   /** Called with the response that completed the handshake. */
   opened(peer: Hello, response: Response): void;
@@ -75,7 +75,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
   readonly #channel: DialedChannel<Response>;
   #stream: FrameStream | undefined;
   #peer: Hello | undefined;
-  /** Limits the handshake while there is a stream, and otherwise starts the next attempt. */
+  /** The handshake timeout while there is a stream, and otherwise the timer for the next connection attempt. */
   #timer: Timer | undefined;
   #isWritable = false;
   #isClosed = false;
@@ -184,7 +184,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
 
   #finishHandshake(reply: HelloReply, response: Response): void {
     const expected = { peer: this.#options.peer, address: this.address, own: this.#deps.hello() };
-    // `rejectionIn` rejects a reply that doesn't identify its sender.
+    // The cast is safe, because `rejectionIn` rejects a reply that doesn't identify its sender.
     const peer = reply.self as Hello;
     const rejection = rejectionIn(reply, expected) ?? this.#channel.check?.(peer);
     if (rejection !== undefined) {

@@ -20,8 +20,8 @@ const checksumBytes = 4;
 
 /**
  * Wraps a frame and its CRC-32 in a gRPC message. TCP's 16-bit checksum misses roughly one in ten thousand corrupt segments (Stone
- * and Partridge, SIGCOMM 2000), and a proxy or switch that corrupts data in memory recomputes it. Records have their own checksums,
- * but the contexts, dots and errors around them don't.
+ * and Partridge, SIGCOMM 2000), and a proxy or switch that corrupts data in memory also recomputes the TCP checksum. Records have
+ * their own checksums, but the contexts, dots and errors around them don't.
  */
 function sealed(frame: Uint8Array): Buffer {
   const bytes = frameMessage(frame, checksumBytes);
@@ -61,7 +61,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   readonly #drainListeners: (() => void)[] = [];
   readonly #closeListeners: ((error: NetworkError | undefined) => void)[] = [];
   #frameListener: ((frame: Uint8Array) => void) | undefined;
-  /** The bytes that arrived before there was a listener. The stream's flow control window limits them. */
+  /** The bytes that arrived before a listener was registered. Their size is bounded by the stream's flow control window. */
   #unread: Buffer[] | undefined = [];
   /** Runs after the unread frames are delivered, if the stream ended before then. */
   #onceRead: (() => void) | undefined;
@@ -126,7 +126,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   close(): void {
     if (this.#closing || this.#finished) return;
     this.#endAfterQueued();
-    // Unread frames would hide the end of the stream.
+    // Consume any unread frames, because the end of the stream isn't processed until they have been read.
     this.#readOn();
     this.#grace = this.#env.timers.after(this.#options.closeGraceMs, () => {
       this.#stream.close(errorCodes.cancel);

@@ -1,4 +1,7 @@
-/** Writes a frame into one buffer, backward because a length precedes its content. See `peer-calls.ts` for the motivation. */
+/**
+ * Writes a frame into a single buffer. It writes from back to front, so that each length is known by the time its prefix is
+ * written. See `peer-calls.ts` for the motivation.
+ */
 
 import { assert } from '../core/assert.ts';
 import { utf8Bytes } from '../core/membership/gossip-message.ts';
@@ -12,7 +15,7 @@ const shortTextBytes = 32;
 /** Omits fields that have their proto3 default value. */
 export class FrameWriter {
   readonly #bytes: Buffer;
-  /** The index of the last written byte. */
+  /** The offset at which the written data starts. It decreases with each write. */
   at: number;
 
   constructor(capacity: number) {
@@ -69,7 +72,7 @@ export class FrameWriter {
     this.#bytes.set(value, this.at);
   }
 
-  /** Wraps everything written since `at` was `end` in a field, even if it's empty, as a `oneof` member requires. */
+  /** Prepends a tag and a length to the bytes from `at` to `end`. An empty field is written too, as a `oneof` member requires. */
   close(field: number, end: number): void {
     this.#varint(end - this.at);
     this.#tag(field, lengthType);

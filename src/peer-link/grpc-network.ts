@@ -2,11 +2,11 @@
  * The production network, which carries frames on gRPC streams. The peer port serves only the peer protocol's methods, as raw
  * bytes. It has no reflection, health checks or client API. `peer-link.ts` and `peer-server.ts` encode and interpret the frames.
  *
- * It implements gRPC directly on Kindred's own HTTP/2 (`src/http2`), which takes little code for a single stream. The per-message
- * overhead of grpc-js and node:http2 exceeds the cost of one of these frames (ADR 21).
+ * This module implements gRPC directly on Kindred's own HTTP/2 stack (`src/http2`), which takes little code for a single stream.
+ * With grpc-js and node:http2, the overhead per message would exceed the cost of processing the frame itself (ADR 21).
  *
- * Each stream has its own TCP connection. So control frames never wait behind data, and a new connection never inherits the backoff
- * or half-open state of the previous one.
+ * Each stream has its own TCP connection. As a result, control frames never wait behind data, and a new connection never inherits
+ * the backoff or half-open state of the previous one.
  */
 
 import type { Server, Socket } from 'node:net';
@@ -34,9 +34,11 @@ import { GrpcFrameStream } from './frame-stream.ts';
 import { type PeerSockets, tcpSockets } from './peer-sockets.ts';
 
 export interface GrpcNetworkOptions {
-  /** Must be the same on all nodes. Default 16 MiB, which fits an 8 MiB record and its overhead. */
+  /** The frame size limit, which must be the same on all nodes. Default 16 MiB, which fits an 8 MiB record and its overhead. */
   readonly frameBytesMax?: number;
-  /** `send` signals backpressure above this many bytes that the OS hasn't accepted yet. Default 1 MiB, to limit memory per peer. */
+  /**
+   * `send` signals backpressure when more than this many bytes are waiting for the OS. This limits memory per peer. Default 1 MiB.
+   */
   readonly sendBytesMax?: number;
   /** The HTTP/2 receive window. Default 1 MiB, the bandwidth-delay product of 10 Gbit/s and 0.8 ms. */
   readonly windowBytes?: number;
@@ -48,7 +50,9 @@ export interface GrpcNetworkOptions {
   readonly closeGraceMs?: number;
   /** The maximum number of concurrent streams per connection. A node opens only one. Default 8. */
   readonly streamsPerConnectionMax?: number;
-  /** A port closes connections above this limit immediately. Default 10,000, enough for 2,000 peers. */
+  /**
+   * The maximum number of connections per port. Further connections are closed immediately. Default 10,000, enough for 2,000 peers.
+   */
   readonly connectionsMax?: number;
 }
 
@@ -140,7 +144,7 @@ export class GrpcNetwork implements Network {
       connections.add(connection);
       socket.on('close', () => connections.delete(connection));
     });
-    // Includes sockets that aren't ready for use yet.
+    // Track every socket, including those that haven't finished the TLS handshake.
     const sockets = new Set<Socket>();
     server.on('connection', (socket) => {
       sockets.add(socket);
@@ -217,7 +221,7 @@ export class GrpcNetwork implements Network {
     };
     const finished = (): void => {
       this.#streams.delete(stream);
-      // Every attempt has its own socket.
+      // The socket isn't shared, because each stream has its own connection.
       socket.destroy();
     };
     const stream = this.#keep(
@@ -355,7 +359,7 @@ function decodedMessage(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    return text; // Another implementation sent it, and the raw text is good enough.
+    return text; // The text came from another gRPC implementation, so use it as is.
   }
 }
 

@@ -1,13 +1,14 @@
 /**
  * The handshake that starts the data, background, control and gossip streams (`dialer.ts` and `acceptor.ts`). Nodes that could
- * corrupt each other's data reject each other. A rejection names the differences, so that an operator doesn't have to compare files.
+ * corrupt each other's data reject each other. A rejection lists the differences, so that an operator doesn't have to compare
+ * files.
  *
  * Every channel runs the common checks in this file, and adds its own:
  *
  * - Data and background streams carry records, so both ends reject a store that is outdated or was rolled back. The acceptor also
- *   admits only one process for each node ID, because two could assign the same dots.
- * - Control streams run the same store checks at both ends. Only their replies order the caller to stop using its store, so that
- *   this irreversible decision is made in one place.
+ *   admits only one process for each node ID, because two processes could assign the same dots.
+ * - Control streams run the same store checks at both ends. Only a reply on a control stream can tell the caller to stop using its
+ *   store, so that this irreversible decision is made in one place.
  * - Gossip carries no records, so it adds no checks. It also doesn't report mismatched callers, because the other channels do.
  */
 
@@ -58,7 +59,10 @@ export function rejectionOf(
   return undefined;
 }
 
-/** Returns a filter that passes each string once, for up to `textsMax` strings, so that retries don't flood the log. */
+/**
+ * Returns a filter that accepts only the first occurrence of each string, so that retries don't flood the log. After `textsMax`
+ * distinct strings, the filter accepts nothing.
+ */
 export function firstOccurrences(textsMax: number): (text: string) => boolean {
   const seen = new Set<string>();
   return (text) => {
@@ -85,7 +89,7 @@ export function rejectionIn(
   if (self.nodeId !== peer) {
     return `the node at ${address} is ${quoted(self.nodeId)}, not ${quoted(peer)}: check both addresses in the configuration`;
   }
-  // Check on this side too, because an older release may not detect that it's incompatible.
+  // Check on this side too, because a peer that runs an older release may not detect the incompatibility.
   return incompatibility(self, own);
 }
 

@@ -33,7 +33,10 @@ import type {
   ServingLimits,
 } from './served-calls.ts';
 
-/** Error replies can push the queued replies above `bytesInFlightMax`. At this multiple of the limit, the peer is disconnected. */
+/**
+ * Error replies can push the queued replies above `bytesInFlightMax`. The peer is disconnected when they exceed this multiple of
+ * that limit.
+ */
 const hardBoundFactor = 2;
 
 /** Returns true if the call is served even when the two nodes have different maps. */
@@ -41,7 +44,7 @@ function isUnplaced({ call }: ReplicaCall): boolean {
   return call !== undefined && peerCalls[call.$case].unplaced === true;
 }
 
-/** A frame's arrival time, and the version of the map that placed its calls. */
+/** A frame's arrival time, and the version of the cluster map that the caller used to route the frame's calls. */
 interface ReceivedFrame {
   /** In monotonic milliseconds, like `arrivedMs`. */
   readonly receivedMs: number;
@@ -217,12 +220,13 @@ export class IncomingStream {
       );
       return;
     }
-    // If the caller has timed out, another node may have coordinated the write, which must not be applied twice. A late merge is
+    // For calls that need a joined node, such as forwarded writes, measure the timeout from the earliest possible arrival time.
+    // Once the caller has timed out, another node may coordinate the write, and it must not be applied twice. A late merge is
     // harmless.
     const isMade = peerCalls[call.$case].needsJoined;
     const deadlineMs = (isMade ? arrivedMs : receivedMs) + timeoutMs;
     const { env, handlers } = this.#deps;
-    // Earlier calls in the same frame may have taken a long time.
+    // Read the clock again, because earlier calls in the same frame may have taken a long time.
     if (timeoutMs === 0 || env.clock.monotonicMs() >= deadlineMs) {
       this.#counters.expired++;
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_EXPIRED, `not started within ${timeoutMs} ms`));
@@ -264,7 +268,7 @@ export class IncomingStream {
     } else this.#response(id, bytes, response);
   }
 
-  /** Completes a call whose request had the size `bytes`. */
+  /** Completes a call. `bytes` is the size of its request. */
   #response(id: number, bytes: number, response: PeerResponse): void {
     if ('after' in response) {
       this.#waiting.add(response.after, { id, bytes, reply: response.reply });
@@ -306,7 +310,8 @@ export class IncomingStream {
       reply = replicaError(ReplicaError_Kind.KIND_INVALID, message);
       bytes = replyBytes(reply);
     }
-    // Small calls can request large records. Only a read may be rejected after it has run, because it changed nothing.
+    // A small read can produce a large reply, so check the limit again. Only reads may be rejected after they have run, because
+    // they have no side effects.
     if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
       this.#counters.overloaded++;
       reply = replicaError(

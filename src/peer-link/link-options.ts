@@ -4,7 +4,7 @@ import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { DialerDependencies, DialerOptions, DialTarget } from './dialer.ts';
 
 export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloTimeoutMs'> {
-  /** Default `data`. Use `background` for calls that no client waits for. */
+  /** The channel to connect on. Default `data`. Use `background` for calls that no client waits for. */
   readonly channel?: 'data' | 'background';
   /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;

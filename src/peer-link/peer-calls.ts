@@ -101,7 +101,7 @@ interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
   readonly background: boolean;
   /** True if the call has no key, so it's served even when the two nodes have different maps. */
   readonly unplaced?: true;
-  /** True if only a node that has joined may serve the call, because it assigns a dot or stores a watermark. */
+  /** True if only a node that has joined may serve the call, because the handler assigns a dot or stores a watermark. */
   readonly needsJoined: boolean;
 }
 
@@ -330,7 +330,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       },
     },
     background: false,
-    // A store that was rolled back would have forgotten its promises.
+    // The peers must check the store first, because a store that was rolled back would have forgotten its Paxos promises.
     needsJoined: true,
   },
   leadKey: {

@@ -1,6 +1,6 @@
 /**
- * The outgoing side of the data channel to one peer. All calls that are queued in one tick share a frame. Every call ends with
- * exactly one outcome, which says whether the peer may have executed it.
+ * The outgoing side of the data or background channel to one peer. All calls that are queued in one tick share a frame. Every call
+ * ends with exactly one outcome, which says whether the peer may have executed the call.
  *
  * The link never retries. A call that is in flight when the stream breaks ends as `lost`, and the caller decides what to do.
  */
@@ -42,9 +42,9 @@ export type LinkState =
 
 interface Call {
   readonly id: number;
-  /** The time remaining when the call is sent. */
+  /** The time that remains until the deadline, computed when the call is sent. */
   timeoutMs: number;
-  /** Cleared once the call is sent, so that a slow peer doesn't keep the payload in memory. */
+  /** The call's body. It's cleared once the call is sent, so that payloads don't stay in memory while a peer is slow. */
   call: CallBody | undefined;
   readonly isRead: boolean;
   readonly bytes: number;
@@ -56,7 +56,7 @@ interface Call {
   state: 'queued' | 'sent' | 'ended';
 }
 
-/** A deadline timer that fires this late means that this process stalled. */
+/** If the deadline timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
 /** ReplicaCall.timeout_ms is a uint32. */
 const timeoutMsMax = 0xffff_ffff;
@@ -370,7 +370,7 @@ export class PeerLink {
       this.#calls.delete(call.id);
       return wasSent;
     });
-    // Otherwise, expired calls would pile up behind a blocked stream.
+    // Remove expired calls from the queue, so that they don't pile up behind a blocked stream.
     if (dequeued) this.#queue = this.#queue.filter((call) => call.state === 'queued');
     this.counters.timedOut += expired.length;
     expired.forEach((call, index) => {
@@ -413,7 +413,7 @@ export class PeerLink {
     // Report the state change first, so that a coordinator that learns of a lost call doesn't choose this peer again.
     this.#tell({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
-    // The peer may have rejected this node because a newer map doesn't list it.
+    // The peer may have rejected this node because this node is not a member in the peer's newer map.
     const peer = reply?.self;
     if (peer !== undefined && peer.clusterId === this.#deps.hello().clusterId)
       this.#noteMapVersion(peer.mapNumber);
@@ -441,7 +441,7 @@ export class PeerLink {
   }
 }
 
-/** Returns at least 1, because the peer would treat 0 as expired. Only the link's own timer decides that. */
+/** Returns the time left, but at least 1 ms. The peer would treat 0 as expired, which only the local timer may decide. */
 function remainingMs(call: Call, nowMs: number): number {
   return Math.max(1, Math.min(timeoutMsMax, Math.floor(call.deadlineMs - nowMs)));
 }

@@ -1,4 +1,7 @@
-/** Peer calls as promises with typed replies. The calls on the hot path use `PeerLink.call` directly, to avoid the promise. */
+/**
+ * A promise-based wrapper for peer calls, with typed replies. The hot path uses `PeerLink.call` directly to avoid allocating
+ * promises.
+ */
 
 import type { ReplicaError } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from './call-outcome.ts';
@@ -28,7 +31,7 @@ export function request<Name extends CallName>(
   });
 }
 
-/** Matches a reply to its call. A reply of the wrong type leaves it unknown whether the peer executed the call. */
+/** Checks that a reply has the right type for its call. If it doesn't, the outcome of the call is unknown. */
 export function typedOutcome<Name extends CallName>(name: Name, outcome: CallOutcome): RequestOutcome<Name> {
   if (outcome.kind !== 'reply') return outcome;
   const { reply } = outcome;

@@ -33,7 +33,7 @@ export class PeerServer {
   readonly #acceptor: Acceptor;
   /** The streams that have completed the handshake, by node ID. */
   readonly #byNode = new Map<string, IncomingStream>();
-  /** For each node, the process that was replaced by the one that responds at the node's address. */
+  /** For each node, the last process that was disconnected in favor of the process that responds at the node's address. */
   readonly #displaced = new Map<string, Hello>();
   readonly #isNewRejection = firstOccurrences(1_000);
 
@@ -69,7 +69,7 @@ export class PeerServer {
     });
   }
 
-  /** Disconnects the peers that this node must reject after a change of its handshake or of the members. */
+  /** Disconnects the peers that are no longer acceptable after a change to this node's handshake or to the membership. */
   recheck(): void {
     const { hello, isMember, admit } = this.#deps;
     const own = hello();
@@ -126,11 +126,11 @@ export class PeerServer {
     const responding = this.#deps.responding?.(nodeId);
     const responses = responding !== undefined && isSameProcess(hello, responding);
     const displaced = this.#displaced.get(nodeId);
-    // Otherwise, two live processes would keep replacing each other.
+    // Keep rejecting a displaced process. Otherwise, two live processes would keep replacing each other.
     if (displaced !== undefined && isSameProcess(hello, displaced) && !responses) return true;
     if (!startedBefore(hello, connected)) return false;
-    // The order is certain only if both processes use the same store. With two stores, the clock may have moved back after the disk
-    // was emptied, or the old disk may be in use again. In that case, the process that responds at the address wins.
+    // The order is certain only if both processes use the same store. With two stores, the clock may have moved backward after the
+    // disk was wiped, or the old disk may be in use again. So the process that responds at the node's address wins.
     if (!responses || hello.replicaId === connected.replicaId) return true;
     this.#displaced.set(nodeId, connected);
     return false;

@@ -12,9 +12,9 @@ export interface PeerAddress {
 export interface PeerSockets {
   /** Starts connecting. Data that is written before the connection succeeds is buffered. */
   connect(address: PeerAddress): Socket;
-  /** Calls `accept` for each usable connection. If there is a `problem`, only that error may be sent on the connection. */
+  /** Calls `accept` for each usable connection. If `problem` is set, the connection may be used only to report that error. */
   createServer(accept: (socket: Socket, problem?: string) => void): Server;
-  /** Returns the reason that an accepted connection's certificate rules out the node `id`, if it does. */
+  /** Returns an error message if the certificate on an accepted connection doesn't belong to the node `id`. */
   impostor?(socket: Socket, id: string): string | undefined;
 }
 

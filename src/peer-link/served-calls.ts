@@ -13,9 +13,11 @@ export interface CallContext {
   readonly placedBy: number;
 }
 
-/** The part of `ClusterLayout` that serving calls requires. */
+/** The part of `ClusterLayout` that is needed to serve calls. */
 export interface ServedLayout {
-  /** Only calls that use this map version are served. 0 means that none are served until a newer map is on disk. */
+  /**
+   * The map version that calls must use in order to be served. It's 0 while no calls are served because a newer map is being saved.
+   */
   readonly serving: number;
   /** The version of the newest map that this node has. */
   readonly newest: number;
@@ -24,8 +26,8 @@ export interface ServedLayout {
 }
 
 /**
- * A handler's result. `after` delays the reply until a promise that many calls share, such as a disk batch, resolves. If the
- * promise rejects, the error becomes the reply.
+ * A handler's result. If `after` is set, the reply is delayed until that promise resolves. Many calls may share one promise, such
+ * as that of a disk batch. If the promise rejects, the error becomes the reply.
  */
 export type PeerResponse = ReplyBody | { readonly reply: ReplyBody; readonly after: Promise<void> };
 
@@ -45,7 +47,10 @@ type Handlers = {
   >;
 };
 
-/** The handlers for the entries of `peerCalls`. A call without a handler gets the same error as from a release that lacks the call. */
+/**
+ * The handlers for the entries of `peerCalls`. A call without a handler gets the same error that an older release would return for
+ * an unknown call.
+ */
 export type PeerCallHandlers = Pick<Handlers, OriginalCallName> & Partial<Omit<Handlers, OriginalCallName>>;
 
 /** Cumulative statistics. Callers must not modify them. */
@@ -92,7 +97,7 @@ export interface ServingLimits {
   readonly bytesInFlightMax: number;
   /** The target size of a frame of replies. Default 256 KiB. */
   readonly frameBytesMax: number;
-  /** A larger reply becomes an error. Default 12 MiB. Must stay below the network's frame limit. */
+  /** The maximum size of one reply. A larger reply becomes an error. Default 12 MiB. Must stay below the network's frame limit. */
   readonly replyBytesMax: number;
 }
 

@@ -25,11 +25,11 @@ export interface FailureDetectorOptions extends SuspicionOptions {
   readonly self: string;
   /** All other members. `setPeers` updates the list. */
   readonly peers: readonly string[];
-  /** The number of peers that a node monitors if the cluster has more than twice this many members. */
+  /** In a cluster with more than twice this many members, each node monitors only this many peers. */
   readonly watchedMax: number;
   /** The interval between calls to `look`. */
   readonly lookMs: number;
-  /** A call to `look` that is this late means that this process stalled. */
+  /** If a call to `look` is later than this, the detector assumes that this process stalled. */
   readonly stallMs: number;
 }
 
@@ -48,7 +48,7 @@ export type DetectorAction =
       readonly node: string;
       readonly from: PeerState;
       readonly to: PeerState;
-      /** A human-readable sentence. */
+      /** A human-readable explanation of the change. */
       readonly reason: string;
     }
   /** Request an indirect probe from each node in `through`, and pass the results to `probeEnded`. */
@@ -72,7 +72,7 @@ export interface PeerAssessment {
   readonly incarnation: number;
 }
 
-/** The number of indirect probes that reached the peer, failed to reach it, or got no timely response from the prober. */
+/** Counts of indirect probes by result: the prober reached the peer, failed to reach it, or didn't respond in time. */
 export interface ProbeCounts {
   readonly reached: number;
   readonly unreached: number;
@@ -92,7 +92,7 @@ type Unwatched = { -readonly [K in keyof FoundState]: FoundState[K] };
 const unaccused = { state: 'up', reason: 'none of its monitors suspects it' } as const;
 /** The maximum number of nodes that are asked to probe a peer at the same time. */
 const probersMax = 2;
-/** A local timer that fires this late counts against local health. */
+/** A local timer that fires at least this late raises the local health score. */
 const timerLateMs = 250;
 /** How often gossiped verdicts are reevaluated, because their authors may have failed since. */
 const weighMs = 1_000;
@@ -112,7 +112,10 @@ export class FailureDetector {
   #weighedMs: number;
   /** No peer is checked before this time. */
   #checkFromMs = 0;
-  /** The position in the rotation of probers. Each node starts elsewhere, because all may detect a failure at once. */
+  /**
+   * The position in the round-robin order of probers. Each node starts at a different position to spread the load, because all
+   * nodes may detect a failure at once.
+   */
   #nextProber: number;
   readonly #probed = { reached: 0, unreached: 0, unanswered: 0 };
   #incarnation = 0;
@@ -307,7 +310,7 @@ export class FailureDetector {
     };
     const step = peer.suspicion.look(nowMs, context);
     this.#follow(node, peer, step, nowMs);
-    // If both channels are broken, the check that suspects a peer also starts the indirect probes.
+    // If both channels are broken, start the indirect probes right away instead of waiting for the next check.
     if (step.kind === 'changed' && peer.suspicion.state === 'suspect') {
       this.#follow(node, peer, peer.suspicion.look(nowMs, context), nowMs);
     }
@@ -326,7 +329,7 @@ export class FailureDetector {
     this.#verdictsChanged = true;
   }
 
-  /** Selects probers that are up, connected and monitoring the node. Rotates them, so a faulty one isn't always chosen. */
+  /** Selects probers that are up, connected and monitoring `node`. Uses round-robin order to avoid relying on a faulty prober. */
   #probersFor(node: string): readonly string[] {
     const listeners = this.#listenersOf.get(node);
     const able = [...this.#watched]
@@ -382,7 +385,7 @@ export class FailureDetector {
     this.#actions.push({ kind: 'announce', incarnation: this.#incarnation });
   }
 
-  /** Renews the verdict on a peer that has refuted it but is still silent, at most once per `suspicionMs`. */
+  /** Renews this node's verdict if the peer has refuted it but is still silent. Does so at most once per `suspicionMs`. */
   #renewVerdict(node: string, peer: Watched, nowMs: number): void {
     if (peer.suspicion.state === 'up' || nowMs - peer.accusedMs < this.#options.suspicionMs) return;
     const incarnation = this.#hearsay.incarnationOf(node);
@@ -397,7 +400,7 @@ export class FailureDetector {
     for (const [node, { suspicion, accusedIncarnation }] of this.#watched) {
       const { state } = suspicion;
       if (state === 'up' || verdicts.length === verdictsMax) continue;
-      // Don't report a peer that hasn't responded yet only because this node just started.
+      // Don't report a peer that has never responded as suspect, because this node may have only just started.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
       // A peer that rejects this node is alive, and may not know yet that this node is a member.
       if (suspicion.rejects) continue;

@@ -13,14 +13,14 @@ export interface StateEntry {
   readonly version: number;
 }
 
-/** States that a node has all of a member's entries through `version` of `generation`. Both are 0 if it has none. */
+/** Says that a node has all of a member's entries up to `version` in `generation`. Both are 0 if the node has no entries. */
 export interface MemberDigest {
   readonly node: string;
   readonly generation: number;
   readonly version: number;
 }
 
-/** A member's entries after the requested version in ascending version order, or as many of them as fit. */
+/** A member's entries that are newer than the requested version, oldest first. The list is truncated if the message is full. */
 export interface MemberDelta {
   readonly node: string;
   readonly generation: number;

@@ -7,7 +7,7 @@
 export interface PartnerChoice {
   readonly up: readonly string[];
   readonly failed: readonly string[];
-  /** Excludes this node. */
+  /** The seed nodes, excluding this node. */
   readonly seeds: readonly string[];
   readonly pick: () => number;
 }
@@ -22,7 +22,8 @@ export function choosePartners({ up, failed, seeds, pick }: PartnerChoice): read
   choose(up);
   if (pick() < failed.length / (up.length + 1)) choose(failed);
   const seedMet = seeds.some((seed) => chosen.has(seed));
-  // Seeds may be an isolated node's only way back. The probability falls as the cluster grows, so seeds aren't overloaded.
+  // A seed may be an isolated node's only way to reconnect. Seeds are chosen less often as the cluster grows, to avoid overloading
+  // them.
   if (!seedMet && pick() < seeds.length / (up.length + failed.length)) choose(seeds);
   return [...chosen];
 }

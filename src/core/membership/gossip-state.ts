@@ -46,7 +46,7 @@ export interface GossipStateCounters {
   unknownMembers: number;
   /** Generations that were more than a day ahead of this node's clock. */
   futureGenerations: number;
-  /** Digests that were ahead of this node's own state. They describe an earlier process whose clock was ahead. */
+  /** Digests that claimed a newer state for this node than it has. They describe an earlier process whose clock was ahead. */
   ownEntriesClaimed: number;
   /** Deltas that were out of order or had too many entries. */
   rejectedDeltas: number;
@@ -58,7 +58,7 @@ export interface GossipStateOptions {
   readonly self: string;
   /** All members, including this node. `setMembers` updates the list. */
   readonly members: readonly string[];
-  /** Greater than the generation of every earlier process. Usually the start time in microseconds since 1970. */
+  /** Identifies this process, and must exceed the generation of every earlier one. Usually the start time in Unix microseconds. */
   readonly generation: number;
 }
 
@@ -96,7 +96,7 @@ export class GossipState {
     own.generation = generation;
   }
 
-  /** Increases with every change. The digests stay the same while the revision does. */
+  /** A counter that increases with every change. Callers may cache the digests until it changes. */
   get revision(): number {
     return this.#revision;
   }
@@ -181,7 +181,7 @@ export class GossipState {
     return { wanted, deltas: this.deltas(behind, bytesMax - wantedBytes, from, wallMicros) };
   }
 
-  /** Returns as many of the entries that are newer than the `wanted` digests as fit, oldest first. */
+  /** Returns the entries that are newer than the `wanted` digests, oldest first, up to a total size of `bytesMax`. */
   deltas(
     wanted: readonly MemberDigest[],
     bytesMax: number,

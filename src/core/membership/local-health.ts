@@ -3,13 +3,13 @@
  * for failed ones. Signs of local trouble therefore raise a score, which lengthens this node's timeouts and decays over time.
  */
 
-/** One less than the corresponding limit in memberlist. */
+/** The maximum score, which is one less than the corresponding limit in HashiCorp's memberlist. */
 const scoreMax = 7;
 /** The timeout multiplier at the maximum score. */
 const factorMax = 2.5;
 /** The score falls by one after this much time without a bad sign. */
 const recoverMs = 1_000;
-/** Bad signs within this interval count as one, because a stall delays all timers. */
+/** Bad signs within this interval count only once, because a single stall delays all timers. */
 const togetherMs = 100;
 
 /** A score from 0 (healthy) to 7. */

@@ -12,7 +12,7 @@ export class PeerSilence {
   readonly #silentMsMax: number;
   /** The start of the current silence. */
   #sinceMs: number | undefined;
-  /** The length of the silence when the last pending call timed out. */
+  /** The length of the silence when the last pending call timed out. The next call resumes the measurement from this value. */
   #beforeMs = 0;
   #probed = false;
 
@@ -24,7 +24,7 @@ export class PeerSilence {
     this.#sinceMs ??= nowMs - this.#beforeMs;
   }
 
-  /** Records a response or a new connection. `isAwaited` is true if other calls are still pending. */
+  /** Ends the silence after a response or a disconnect. `isAwaited` is true if other calls are still pending. */
   heard(nowMs: number, isAwaited: boolean): void {
     this.#sinceMs = isAwaited ? nowMs : undefined;
     this.#beforeMs = 0;

@@ -14,7 +14,7 @@ import { PhiAccrual } from './phi-accrual.ts';
 /** `up`: responding. `suspect`: silent for a while, or hasn't responded yet. `failed`: considered down. */
 export type PeerState = 'up' | 'suspect' | 'failed';
 
-/** The channels that are always open between every pair of nodes. */
+/** The channels that a node keeps open to every peer that it monitors. */
 export type WatchedChannel = 'data' | 'control';
 
 export interface SuspicionOptions {
@@ -24,7 +24,7 @@ export interface SuspicionOptions {
   readonly suspectPhi: number;
   /** The phi at which a peer is declared failed, if indirect probes agree. */
   readonly failedPhi: number;
-  /** How late any response may be without raising suspicion. */
+  /** How late a heartbeat response may be without raising suspicion. */
   readonly acceptablePauseMs: number;
   /** The lower bound on the standard deviation of the intervals between responses. */
   readonly deviationMsMin: number;
@@ -32,7 +32,7 @@ export interface SuspicionOptions {
   readonly samplesMax: number;
   /** The timeout for an indirect probe. */
   readonly probeTimeoutMs: number;
-  /** How long a peer that only indirect probes can reach stays suspect before it is declared failed. */
+  /** How long a peer stays suspect before it is declared failed, if indirect probes reach it but this node can't. */
   readonly suspicionMs: number;
 }
 
@@ -75,7 +75,7 @@ const nothing: SuspicionStep = { kind: 'nothing' };
 const recoveryWindowMs = 60_000;
 /** The maximum number of consecutive responses that a failed peer needs to recover. */
 const recoveryResponsesMax = 5;
-/** A silence of this many acceptable pauses is always too long, regardless of the peer's past jitter and of local health. */
+/** A silence of this many times `acceptablePauseMs` always indicates a failure, regardless of past jitter or local health. */
 const pausesMax = 4;
 
 /** All times are monotonic milliseconds. */
@@ -89,13 +89,13 @@ export class PeerSuspicion {
   #reason: string;
   #changedMs: number;
   #heardMs: number | undefined;
-  /** The time since which phi or the broken channels have indicated a failure. */
+  /** The time at which phi or the broken channels began to indicate a failure. */
   #accusedMs: number | undefined;
   #probe: Probe | undefined;
   #responsesInRow = 0;
   #comebacks: number[] = [];
 
-  /** `found` is the state that gossip reported, if this node is only now starting to monitor the peer. */
+  /** `found` is the peer's state according to gossip, if this node already knew the peer but wasn't monitoring it. */
   constructor(options: SuspicionOptions, nowMs: number, found?: FoundState) {
     this.#options = options;
     this.#state = found?.state ?? 'suspect';
@@ -235,7 +235,7 @@ export class PeerSuspicion {
     }
     if (!broken && !tooLong && phi < failedPhi) {
       this.#accusedMs = undefined;
-      // The probe's results would describe a silence that has ended.
+      // Discard the probe, because it was started for a silence that has since ended.
       this.#probe = undefined;
       return nothing;
     }

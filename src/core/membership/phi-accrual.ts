@@ -11,11 +11,11 @@
 import { assert } from '../assert.ts';
 
 export interface PhiAccrualOptions {
-  /** The configured heartbeat interval, which is the estimate until there are samples. */
+  /** The configured heartbeat interval. It serves as the initial estimate of the mean. */
   readonly intervalMs: number;
   /** The number of intervals to keep. Default 1,000. */
   readonly samplesMax?: number;
-  /** The minimum standard deviation, so that a brief delay doesn't make a very steady peer suspect. Default 100 ms. */
+  /** The minimum standard deviation, so that one brief delay doesn't raise suspicion of a very regular peer. Default 100 ms. */
   readonly deviationMsMin?: number;
   /** The maximum standard deviation, so that jitter can't delay detection indefinitely. Default: unlimited. */
   readonly deviationMsMax?: number;

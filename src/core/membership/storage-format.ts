@@ -3,15 +3,15 @@
  * must be able to downgrade as long as any member runs an older release.
  *
  * The switch has two steps and needs no leader. Once every member can read the new format, each member raises the format of its
- * store. From then on, older releases reject its data directory, and the node rejects peers that can't read the format. Once every
- * store has the format, any node may write it. A store that is created later adopts the format of the first peer that it connects
- * to.
+ * store. From then on, older releases refuse to open that member's data directory, and the member rejects peers that can't read the
+ * format. Once every store has the new format, any node may write records in it. A store that is created later adopts the format of
+ * the first peer that it connects to.
  */
 
 export interface StorageFormats {
   /** The newest format that the member's release can read. */
   readonly reads: number;
-  /** The format of the member's store, which contains nothing newer. */
+  /** The format of the member's store. The store contains no records in a newer format. */
   readonly holds: number;
 }
 
@@ -19,11 +19,11 @@ export interface StorageFormats {
 export const firstFormat = 1;
 
 /**
- * Returns the format that a node tries to switch the cluster to. A cluster adopts an optional format only when a node needs or already
- * has it and every member can read it, so a cluster that uses no new feature can always downgrade.
+ * Returns the format that a node tries to switch the cluster to. An optional format is adopted only if some node needs it or
+ * already has it, and every member can read it. A cluster that uses no new features can therefore always be downgraded.
  *
- * `holds` is the format of this node's store. `othersRead` has the newest format that each other member reads, or `undefined` for a
- * member that is down.
+ * `holds` is the format of this node's store. `othersRead` lists the newest format that each other member can read, with
+ * `undefined` for a member that is down.
  */
 export function targetFormat(
   holds: number,
@@ -43,9 +43,10 @@ export function encodeFormatEntry(format: number, generation: number, written: n
 }
 
 /**
- * Returns the newest format that a member may write, according to its gossip entry. Older releases omit it. If one member may write
- * a format, all may: every store had the format at that time, and later stores have adopted it. So an entry from an earlier process
- * counts too.
+ * Returns the newest format that a member may write, according to its gossip entry. Older releases omit this field.
+ *
+ * If one member may write a format, then all members may, because every store had that format at the time and newer stores have
+ * adopted it. For the same reason, an entry from an earlier process is still valid.
  */
 export function writtenIn(news: string | undefined): number {
   const written = Number((news ?? '').split(' ')[2]);
@@ -61,7 +62,7 @@ export function formatIn(news: string | undefined, generation: number): number {
   return teller === generation && Number.isSafeInteger(format) ? (format as number) : firstFormat;
 }
 
-/** Returns the format to raise this store to. `others` has an element for every other member, which is `undefined` if it's down. */
+/** Returns the format to raise this store to. `others` describes each other member, with `undefined` for a member that is down. */
 export function formatToHold(own: StorageFormats, others: readonly (StorageFormats | undefined)[]): number {
   let readByAll = own.reads;
   for (const other of others) {

@@ -11,14 +11,14 @@ export interface StoreProcess {
   readonly openedAtMark: number;
 }
 
-/** Adds the previous identity of a store that was copied or rolled back. */
+/** A `StoreProcess`, plus the store's previous identity if the store was copied or rolled back. */
 export interface HandshakeStore extends StoreProcess {
-  /** 0 if the store has never changed its ID. */
+  /** The store's previous replica ID, or 0 if its ID has never changed. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
 }
 
-/** Returns true if two handshakes came from one process, which has had exclusive use of its store in between. */
+/** Returns true if two handshakes came from the same process. If so, no other process used the store between them. */
 export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
   return (
     one.replicaId === other.replicaId &&
@@ -28,13 +28,14 @@ export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
 }
 
 /**
- * Returns true if the process `one` started before `other` on the same node. The wall clock may have moved back, so it's the last
- * resort:
+ * Returns true if the process `one` started before `other` on the same node. Start times are compared only as a last resort,
+ * because the wall clock may have moved backward:
  *
- * - Processes of the same store are ordered by `openedAtMark`, because every process stores a greater watermark before it
- *   serves. Equal watermarks mean that a process died before storing its own, and return false.
- * - A store that names the other's replica ID as its former ID counts as later. This misses a later return to the old disk.
- * - The start times decide if the stores are unrelated (one was emptied or replaced), or if the store had no watermark yet.
+ * - Processes of the same store are ordered by `openedAtMark`, because every process saves a higher watermark before it serves
+ *   requests. If the watermarks are equal, a process died before saving its own, and the result is false.
+ * - If one store's former ID is the other store's replica ID, the store with the former ID is considered newer. This rule is wrong
+ *   if the node later went back to the old disk.
+ * - Start times are compared if the stores are unrelated (one was wiped or replaced), or if the store had no watermark yet.
  */
 export function startedBefore(
   one: Omit<HandshakeStore, 'formerMark'>,

@@ -4,13 +4,13 @@ import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import { hasTransferredAllData } from '../cluster-map/removal.ts';
 import type { NodeId } from '../identity.ts';
 
-/** A store's replica ID, and the ID under which its data was written before it was copied or rolled back (0 if there is none). */
+/** A store's current replica ID, and its ID before it was copied or rolled back (0 if the ID has never changed). */
 export interface StoreIds {
   readonly replicaId: number;
   readonly formerReplicaId: number;
 }
 
-/** Whether the cluster has declared a store lost. Its data must not come back, even under a new replica ID. */
+/** Whether the cluster has declared a store lost. A lost store's data must never be reused, even under a new replica ID. */
 export function isLost(
   { lost }: Pick<ClusterMap, 'lost'>,
   { replicaId, formerReplicaId }: StoreIds,
@@ -32,8 +32,8 @@ export function exclusionBy(
 /**
  * Whether a node must discard its store and rebuild it, after a peer has rejected the store as outdated.
  *
- * A store that was declared lost must not come back empty automatically, because several such stores could form a quorum that
- * reports existing keys as absent. A newer map may declare this store lost, so the node never decides while it is behind the peer.
+ * A store that was declared lost must not automatically restart empty, because several such stores could form a quorum that reports
+ * existing keys as absent. A newer map may declare this store lost, so the result is false while the peer has a newer map.
  */
 export function mustDiscard(
   map: Pick<ClusterMap, 'number' | 'lost'>,
@@ -43,7 +43,7 @@ export function mustDiscard(
   return peerMapNumber <= map.number && !isLost(map, own);
 }
 
-/** The nodes that must accept a store before it serves any request, and the end of a log message that explains why. */
+/** Returns the nodes that must accept a store before it serves any requests, plus a reason to append to the log message. */
 export function approversOf(
   store: { readonly former: object | undefined; readonly layoutWitnesses: readonly NodeId[] },
   layout: { readonly sharingNodes: ReadonlySet<NodeId> },

@@ -23,8 +23,9 @@ export function mayAdoptMap(node: NodeSituation, stranger: NodeId, offered: Know
   const members = membersOf(offered).map(({ id }) => id);
   if (offered.partitions !== node.map.partitions || !members.includes(stranger)) return false;
   const isFresh = node.isNewStore && node.map.number === 1;
-  // A node that can reach its cluster gets new maps from it. But several emptied nodes may have found only each other.
+  // A node that can reach a member gets new maps from that member. A new store is an exception, because the members that it can
+  // reach may all have been wiped too.
   if (offered.origin === node.map.origin) return isFresh || !node.isAnyMemberUp;
-  // The origin includes addresses, so it differs for an emptied node that has also moved.
+  // The origin includes the members' addresses, so it may differ if this node was both wiped and moved.
   return isFresh && !node.hasMetMember && !node.isAnyMemberUp && members.includes(node.self);
 }

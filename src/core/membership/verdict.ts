@@ -5,12 +5,12 @@
  * Verdicts are secondhand, so they never determine the state or the phi of a directly monitored peer.
  */
 
-/** There is no verdict for a node that is up. */
+/** A report that a node is suspect or failed. No verdicts are published about nodes that are up. */
 export interface Verdict {
   /** The suspected node. */
   readonly node: string;
   readonly state: 'suspect' | 'failed';
-  /** The incarnation of the suspected node. Announcing a higher one invalidates the verdict. */
+  /** The incarnation of the suspected node. That node can refute the verdict by announcing a higher incarnation. */
   readonly incarnation: number;
 }
 
@@ -22,7 +22,10 @@ export interface HeardVerdict extends Verdict {
 /** The maximum number of verdicts that a node publishes. A node never monitors more peers than this. */
 export const verdictsMax = 64;
 
-/** The number of `failed` verdicts needed to fail an unmonitored peer. A single monitor may itself be partitioned. */
+/**
+ * The number of `failed` verdicts needed to declare an unmonitored peer failed. One isn't enough, because the monitor itself may be
+ * cut off from the network.
+ */
 export const failedVerdictsMin = 2;
 
 /** Returns the state of an unmonitored peer. Ignores verdicts about older incarnations and from nodes that aren't `credible`. */

@@ -25,7 +25,9 @@ export function watchedSubset(
   return watched.sort();
 }
 
-/** 32-bit FNV-1a with a final mixing step, without which names that differ only in their suffix would be adjacent. */
+/**
+ * 32-bit FNV-1a with a final mixing step. Without that step, names that differ only in their suffix would be adjacent on the ring.
+ */
 function placeOf(name: string): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < name.length; i++) hash = Math.imul(hash ^ name.charCodeAt(i), 0x01000193);

@@ -33,7 +33,7 @@ const membersMax = 16_384;
 const sharedMax = 1_024;
 const sharedCharactersMax = 32;
 
-/** Matches the names of known members by their bytes, to avoid decoding them. */
+/** Encodes and decodes gossip frames. It recognizes the names of known members by their bytes, to avoid decoding the names. */
 export class GossipCodec {
   /** The members and their concatenated UTF-8 names, in the usual order of digests. */
   #nodes: readonly string[] = [];

@@ -10,7 +10,7 @@ export interface GossipCounters extends Readonly<GossipStateCounters> {
   readonly rounds: number;
   /** Exchanges that this node started and that got a response. */
   readonly exchanges: number;
-  /** Exchanges that this node started and that failed because the peer was unreachable, rejected it or timed out. */
+  /** Exchanges that this node started but that failed, because the peer was unreachable, rejected the handshake or timed out. */
   readonly exchangesFailed: number;
   /** New entries received from other nodes. */
   readonly entriesLearned: number;
@@ -18,7 +18,7 @@ export interface GossipCounters extends Readonly<GossipStateCounters> {
   readonly bytesReceived: number;
   /** Handshakes that either side rejected because of a different cluster, an unknown sender or a different configuration. */
   readonly refused: number;
-  /** Invalid frames, each of which closed its stream. */
+  /** Invalid frames received. Each one caused its stream to be closed. */
   readonly malformedFrames: number;
 }
 

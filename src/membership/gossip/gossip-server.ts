@@ -44,7 +44,7 @@ export class GossipServer {
     }
     if (deltas !== undefined) exchange.take(deltas);
     if (digests === undefined) return;
-    // A peer that doesn't read its responses would fill this node's memory. It can reconnect.
+    // Disconnect a peer that isn't reading its responses, because they would fill this node's memory. The peer can reconnect.
     if (!this.#send(stream, { hello: reply, ...exchange.response(digests) })) this.acceptor.close(stream);
   }
 

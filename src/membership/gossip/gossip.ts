@@ -22,7 +22,7 @@ export interface GossipPeer {
 
 export interface GossipDependencies extends DialerDependencies {
   readonly exchange: GossipExchange;
-  /** Failed peers are contacted only rarely. The results are cached until `partnersChanged` is called. */
+  /** Returns true for a failed peer, which is contacted only rarely. The results are cached until `partnersChanged` is called. */
   readonly isFailed: (node: string) => boolean;
   /** Called once for each distinct reason for a rejected handshake. */
   readonly onRejected?: ((node: string, reason: string) => void) | undefined;
@@ -33,7 +33,7 @@ export interface GossipOptions {
   readonly peers: readonly GossipPeer[];
   /** Members that are contacted slightly more often than the rest. This node is ignored if it's listed. */
   readonly seeds: readonly string[];
-  /** Default 1 s. A shorter interval spreads updates faster but causes more traffic. */
+  /** The interval between rounds. Default 1 s. A shorter interval spreads updates faster but causes more traffic. */
   readonly intervalMs?: number;
   /** The maximum number of outgoing streams. Default 16. */
   readonly streamsMax?: number;
@@ -41,7 +41,7 @@ export interface GossipOptions {
   readonly idleMsMax?: number;
 }
 
-/** An exchange has the same timeout as a handshake, because both take one round trip. Each round checks it. */
+/** The timeout for an exchange, checked once per round. It equals the handshake timeout, because both take one round trip. */
 const exchangeMsMax = handshakeTimeoutMs;
 
 interface Conversation {
@@ -112,7 +112,7 @@ export class Gossip {
     return this.#conversations.size;
   }
 
-  /** Schedules the next round with 50% jitter either way, so that nodes that start together don't stay synchronized. */
+  /** Schedules the next round with ±50% jitter, so that nodes that start together don't stay synchronized. */
   #later(afterMs: number): void {
     const { env } = this.#deps;
     this.#timer = env.timers.after(afterMs * (0.5 + env.random.fraction()), () => this.#round());
@@ -198,7 +198,9 @@ export class Gossip {
     return conversation;
   }
 
-  /** Requests ignore backpressure, because a stream has only one exchange at a time. */
+  /**
+   * Encodes a request. Requests are sent regardless of backpressure, because a stream has only one exchange in flight at a time.
+   */
   #encode(request: GossipFrame<Hello>): Uint8Array {
     const { codec, counted } = this.#deps.exchange;
     const frame = codec.encodeRequest(request);

@@ -13,7 +13,7 @@ const verdictsKey = 'verdicts';
 const incarnationKey = 'incarnation';
 
 interface Said extends HeardVerdict {
-  /** The generation of the suspected node. If the author didn't know it, this is 0 and matches any generation. */
+  /** The generation of the suspected node, or 0 if the verdict's author didn't know it. 0 matches any generation. */
   readonly generation: number;
 }
 
@@ -106,20 +106,20 @@ export class GossipedVerdicts implements VerdictBoard {
     if (touched.size > 0) for (const listener of this.#listeners) listener(touched);
   }
 
-  /** Discards a former member's verdicts and incarnation. Verdicts about that member expire when their authors forget it. */
+  /** Discards a former member's verdicts and incarnation. Verdicts about that member remain until their authors withdraw them. */
   forget(node: string): void {
     this.#incarnations.delete(node);
     this.#withdraw(node);
     this.#byAccuser.delete(node);
   }
 
-  /** Removes all verdicts that a node has published, and returns their subjects. */
+  /** Removes all verdicts that a node has published, and returns the nodes that the verdicts were about. */
   #withdraw(by: string): readonly string[] {
     const nodes = (this.#byAccuser.get(by) ?? []).map(({ node }) => node);
     for (const accused of nodes) {
       const about = this.#byAccused.get(accused);
       about?.delete(by);
-      // The names come from other nodes, so unused ones must not accumulate.
+      // Delete empty entries. The keys come from other nodes, so the map could otherwise grow without limit.
       if (about?.size === 0) this.#byAccused.delete(accused);
     }
     return nodes;

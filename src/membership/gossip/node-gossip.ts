@@ -20,7 +20,7 @@ export interface NodeGossipDependencies {
   readonly network: Network;
   readonly layout: ClusterLayout;
   readonly hello: () => Hello;
-  /** Returns the digest of the configuration. Gossip sends it instead of the configuration, and publishes it as an entry. */
+  /** Returns the digest of the configuration. Gossip sends the digest in its handshakes and also publishes it as an entry. */
   readonly layoutDigest: () => string;
   readonly stateOf: (node: string) => LivenessState;
   /** Returns the entries that change at runtime, such as `load` and `hints`. Polled every few seconds. */
@@ -31,12 +31,15 @@ export interface NodeGossipDependencies {
 
 /** The gossip entry in which a node publishes its address. */
 export const addressEntry = 'address';
-/** If no seeds are configured, every node uses this many members with the lowest IDs. */
+/** If no seeds are configured, this many members serve as seeds. Every node picks the members with the lowest IDs. */
 const seedsDefault = 3;
 /** How often facts are published. Large clusters publish less often, because every change goes to every node. */
 const factsEveryMs = { least: 5_000, forEachMember: 50 };
 
-/** Rounds a count up to a power of two, because every change of a fact is sent to all nodes. */
+/**
+ * Rounds a count up to a power of two. This makes the value change less often, which matters because every change is sent to all
+ * nodes.
+ */
 export function roundedFact(count: number): string {
   return String(count < 1 ? 0 : 2 ** Math.ceil(Math.log2(count)));
 }
@@ -142,7 +145,7 @@ export class NodeGossip {
     return this.#gossip.streams + this.#server.acceptor.size;
   }
 
-  /** Includes this node, even after it has left. */
+  /** Returns the IDs of all members. The list includes this node even after it has left the cluster. */
   #memberIds(): readonly string[] {
     const { self, others } = this.#deps.layout;
     return [self, ...others].map(({ id }) => id).sort();
@@ -168,7 +171,7 @@ export class NodeGossip {
     this.state.set('layout', this.#deps.layoutDigest());
   }
 
-  /** Publishes the facts now and then periodically. */
+  /** Publishes the facts immediately, and schedules the next update. */
   #publishFacts(): void {
     const { env, facts, layout } = this.#deps;
     for (const [key, value] of Object.entries(facts?.() ?? {})) this.state.set(key, value);

@@ -4,11 +4,11 @@ import type { HeardVerdict, Verdict } from '../../core/membership/verdict.ts';
 
 /** Distributes verdicts and incarnations. Its information is secondhand and lags by a few gossip rounds. */
 export interface VerdictBoard {
-  /** Replaces this node's published verdicts with at most `verdictsMax` new ones. Called only when they change. */
+  /** Replaces this node's published verdicts with at most `verdictsMax` new ones. Called only when the verdicts change. */
   publish(verdicts: readonly Verdict[]): void;
-  /** Announces a new incarnation of this node, which refutes all verdicts about older ones. Called only when it changes. */
+  /** Announces a new incarnation of this node, refuting all verdicts about older ones. Called only when the incarnation changes. */
   announce(incarnation: number): void;
-  /** Returns the latest incarnation that a node's newest generation has announced, or 0 for none. */
+  /** Returns the latest incarnation that a node's current process has announced, or 0 if there is none. */
   incarnationOf(node: string): number;
   /** Returns every other node's current verdict about `node`, which may be this node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;

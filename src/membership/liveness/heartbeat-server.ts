@@ -6,7 +6,9 @@ import { Acceptor, type AcceptorDependencies, type Rejection } from '../../peer-
 import { type HeartbeatState, probesMax } from './heartbeat.ts';
 
 export interface HeartbeatServerDependencies extends AcceptorDependencies, HeartbeatState {
-  /** Probes a node and calls back once, later. If this node doesn't monitor that node, returns false and never calls back. */
+  /**
+   * Probes a node and calls `done` once, asynchronously. Returns false and never calls `done` if this node doesn't monitor `node`.
+   */
   readonly probe?: (node: string, done: (reached: boolean) => void) => boolean;
 }
 
@@ -44,8 +46,8 @@ export class HeartbeatServer {
       this.acceptor.close(stream);
       return;
     }
-    // Drop requests from a caller that isn't reading its responses. It keeps sending heartbeats, so it recovers when it reads
-    // again.
+    // Drop requests from a caller that isn't reading its responses. The caller keeps sending heartbeats, so it will get responses
+    // again once it resumes reading.
     if (!connection.isWritable) return;
     const isFirst = this.acceptor.callerOn(stream) === undefined;
     const hello = isFirst

@@ -1,6 +1,7 @@
 /**
- * Sends heartbeats to one peer on the control channel, and `heartbeat-server.ts` responds. Each response yields the round-trip time
- * and an NTP-style estimate of the clock offset (RFC 5905, section 8). The same streams carry indirect probes (SWIM, section 3.1).
+ * Sends heartbeats to one peer on the control channel (`heartbeat-server.ts` is the other side). Each response yields the
+ * round-trip time and an NTP-style estimate of the clock offset (RFC 5905, section 8). The same streams carry indirect probes
+ * (SWIM, section 3.1).
  */
 
 import { Backoff } from '../../env/backoff.ts';
@@ -19,7 +20,7 @@ import type { HeartbeatSample } from './liveness.ts';
 /** `stopping`: the peer closed the channel gracefully. `refused`: the peer is alive, but the handshake was rejected. */
 export type ChannelEnd = 'broken' | 'stopping' | 'refused';
 
-/** What both ends of a control stream report about their own store, and record about the other's. */
+/** The state that both ends of a control stream use to report on their own store and to check the other end's store. */
 export interface HeartbeatState {
   /** Returns this node's hybrid clock, in microseconds. */
   readonly hybridMicros: () => number;
@@ -42,31 +43,33 @@ export interface HeartbeatDependencies extends DialerDependencies, HeartbeatStat
   /** Called when this node's store predates deletions that the peer has garbage-collected. */
   readonly onOutdated?: (reason: string, peer: Hello) => void;
   readonly onOpen?: (peer: Hello) => void;
-  /** Called for every rejection, lost connection and failed attempt. */
+  /** Called for every rejected handshake, lost connection and failed connection attempt. */
   readonly onBroken?: (reason: string, end: ChannelEnd) => void;
 }
 
 export interface HeartbeatOptions extends DialTarget {
-  /** Default 500 ms. A shorter interval detects failures sooner, but sends more frames to every peer. */
+  /** The interval between heartbeats. Default 500 ms. A shorter interval detects failures sooner but causes more traffic. */
   readonly intervalMs?: number;
   /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;
   /** The maximum delay before later attempts. Default 2 s. */
   readonly backoffMsMax?: number;
   /**
-   * A connection with no heartbeat response for this long is replaced. Default 3 s. After an outage, TCP's backoff waits about as
-   * long again before it retransmits, whereas a new connection tries immediately.
+   * A connection with no heartbeat response for this long is replaced. Default 3 s. Because of TCP's exponential backoff, the old
+   * connection could stay silent after an outage for about as long as the outage lasted. A new connection has no such delay.
    */
   readonly silentMsMax?: number;
 }
 
 /** The maximum number of nodes in one probe request, and of probes in flight for one peer. Documented in peer.proto. */
 export const probesMax = 16;
-/** The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask the same node to probe it. */
+/**
+ * The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask this node to probe it at once.
+ */
 const waitingMax = 256;
 /** The number of pending heartbeats to track, about 30 s at the default interval. Older responses are too stale to use. */
 const outstandingMax = 64;
-/** A heartbeat timer that fires this late means that this process stalled. */
+/** If the heartbeat timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
 
 interface Request {
@@ -154,8 +157,8 @@ export class Heartbeat {
   }
 
   /**
-   * Sends a heartbeat immediately and calls `done` once: with true on the first response to any heartbeat sent since the call, or
-   * with false after `timeoutMs`. If too many probes are pending, returns false and never calls `done`.
+   * Sends a heartbeat immediately and calls `done` exactly once. The result is true if the peer responds to this or any later
+   * heartbeat within `timeoutMs`. If too many probes are pending, returns false and never calls `done`.
    */
   probe(timeoutMs: number, done: (reached: boolean) => void): boolean {
     if (this.#dialer.isClosed || this.#waiting.size >= waitingMax) return false;
@@ -231,7 +234,7 @@ export class Heartbeat {
   #connected(peer: Hello, response: HeartbeatResponse): void {
     this.#deps.onOpen?.(peer);
     this.#beat();
-    // The handshake was sent before these probes started, so its response doesn't count for them.
+    // Pending probes need a new heartbeat. The handshake may predate them, in which case its response doesn't count.
     if (this.#waiting.size > 0) this.#send({ regular: false });
     this.#receive(response, peer);
   }
@@ -243,7 +246,7 @@ export class Heartbeat {
       onBroken?.(message, isGraceful ? 'stopping' : 'broken');
       return;
     }
-    // A rejection can stop this node's store permanently, so it counts only if it comes from the dialed peer.
+    // A rejection can disable this node's store permanently, so act on it only if it comes from the expected peer.
     const { self: sender } = reply;
     const isFromPeer = sender?.nodeId === this.#options.peer && sender.clusterId === hello().clusterId;
     if (isFromPeer && reply.outdated) onOutdated?.(message, sender);

@@ -49,7 +49,7 @@ export interface HeartbeatsEvents {
   broken(node: NodeId, stopping: boolean): void;
 }
 
-/** A prober reports failure after this fraction of the probe timeout, as in memberlist. */
+/** A prober reports failure after this fraction of the probe timeout, as in HashiCorp's memberlist. */
 const probeShare = 0.8;
 
 interface Listening {
@@ -87,7 +87,8 @@ export class Heartbeats {
       admit: dependencies.admit,
       onMismatch,
       probe: (node, done) => {
-        // Time out before the requester does, so that it gets a negative result and knows that this node is healthy.
+        // Time out before the requester does. The requester then gets a negative result instead of silence, which it would take as
+        // a sign of its own poor health.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
@@ -186,7 +187,7 @@ export class Heartbeats {
         peer: id,
         address: { host, port: peerPort },
         intervalMs: heartbeat.intervalMs,
-        // This equals the silence after which a peer becomes suspect.
+        // This is about as long as a peer can be silent before it becomes suspect.
         silentMsMax: failureDetector.acceptablePauseMs + 2 * heartbeat.intervalMs,
         backoffMsMin: peers.reconnectMs,
         backoffMsMax: Math.min(2_000, peers.reconnectMsMax),

@@ -20,7 +20,7 @@ export interface LivenessChange {
   readonly node: string;
   readonly from: LivenessState;
   readonly to: LivenessState;
-  /** A human-readable sentence. */
+  /** A human-readable explanation of the change. */
   readonly reason: string;
 }
 
@@ -33,7 +33,7 @@ export interface PeerLiveness {
   readonly phi: number;
   /** The time since the last heartbeat response, or `undefined` if there was none or the peer is unmonitored. */
   readonly lastHeartbeatAgoMs: number | undefined;
-  /** How far the peer's wall clock was ahead at its last response, or `undefined` if it hasn't responded since it failed. */
+  /** How far the peer's wall clock was ahead of this node's at the last response. Reset to `undefined` when the peer fails. */
   readonly clockOffsetMicros: number | undefined;
   /** The smoothed round-trip time of heartbeats. */
   readonly roundTripMs: number | undefined;
@@ -64,7 +64,7 @@ export interface HeartbeatSample {
   readonly clockOffsetMicros: number;
   /** How far the peer's hybrid clock is ahead of this node's wall clock. */
   readonly hybridOffsetMicros: number;
-  /** True for a periodic heartbeat. Only the intervals between these are sampled for phi. */
+  /** True for a periodic heartbeat. Phi is computed only from the intervals between periodic heartbeats. */
   readonly regular: boolean;
 }
 
@@ -93,7 +93,7 @@ export interface AccrualLivenessOptions {
   readonly watchedMax?: number;
   /** How often peers are checked for silence. Default 100 ms. */
   readonly lookMs?: number;
-  /** A check that runs this late means that the event loop stalled. Default 1 s. */
+  /** If a check runs later than this, the event loop is assumed to have stalled. Default 1 s. */
   readonly stallMs?: number;
 }
 

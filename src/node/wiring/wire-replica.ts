@@ -30,7 +30,7 @@ export interface ReplicaParts {
   readonly replica: Replica;
   /** The replica's linearizable keys. */
   readonly acceptor: LinearizableRecords;
-  /** The replica, addressed by record key alone. */
+  /** Provides access to the replica for callers that have only a record key. */
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
   readonly trees: ReplicaTrees;
@@ -42,7 +42,7 @@ export interface ReplicaParts {
   readonly dataTypes: FormatOnDemand;
   /** The storage format that key groups need. */
   readonly groups: FormatOnDemand;
-  /** `watched` is called for each new version. While it's `undefined`, writes pay only for that check. */
+  /** The hook for watches. `watched` is called for each new version, and is `undefined` when unused, so that writes stay cheap. */
   readonly followers: { watched: ((place: RecordPlace) => void) | undefined };
 }
 
@@ -62,7 +62,7 @@ export async function wireReplica(
     env.rarePath('record-cache-misses'),
   );
   const followers: ReplicaParts['followers'] = { watched: undefined };
-  // Nothing is written before all of these parts exist.
+  // These callbacks may refer to parts that are created below, because nothing is written until all the parts exist.
   const changes: RecordChanges = {
     changed(place, before, after, sync) {
       gc.policy.changed(place, before, after);
@@ -70,7 +70,7 @@ export async function wireReplica(
       trees.changed(place, before, after, sync);
       lateWrites.changed(place);
       storedBytes.changed(place, before, after);
-      // Watchers aren't notified of garbage collection or unchanged rewrites.
+      // Watchers aren't notified of garbage collection or of writes that leave the record unchanged.
       if (after !== undefined && after !== before) followers.watched?.(place);
     },
     isWalked: (partition) => trees.isWalked(partition),
@@ -112,7 +112,7 @@ export async function wireReplica(
       onRead: closeWhenRead(foundation, { closing, replica, records: () => records }),
       onRepaired: (partition) =>
         log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
-      // Shutdown can also interrupt a run, and the store reports its own failures.
+      // Log at debug level, because shutdown can also cause these errors and the store reports its own failures.
       onError: (error) => log.debug({ error }, 'failed to read or save the Merkle trees'),
     },
     { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
@@ -128,7 +128,7 @@ export async function wireReplica(
     storedBytes.layoutChanged();
   });
   store.records.onCorrupt((recordKey) => {
-    // The tree no longer counts the corrupt record, so the cached copy must not replace it.
+    // Evict the cached copy. The tree no longer includes the corrupt record, so that copy must not be used in its place.
     recordCache.delete(nameOf(recordKey));
     trees.damaged(recordKey);
     closing.resetHistory();

@@ -1,4 +1,4 @@
-/** Builds the change feed that other nodes follow, and the service through which clients watch. */
+/** Builds the change feed that other nodes follow, and the watch service for clients. */
 
 import { type WatchServiceDependencies, watchService } from '../../api/watch/watch-service.ts';
 import type { Config } from '../../config/config.ts';
