@@ -71,7 +71,7 @@ export class AccessControl {
   }
 }
 
-/** An instance may serve many calls and outlive the policy. */
+/** The rights of one caller. An instance may serve many calls, and the policy may change between them. */
 class PresentedCaller implements CallerRights {
   readonly #control: AccessControl;
   readonly #shown: PresentedCredentials;
@@ -192,7 +192,7 @@ class PresentedCaller implements CallerRights {
   #identifyBy(table: AccessTable): IdentifiedCaller {
     const { clock, jwt } = this.#control.dependencies;
     const verified = (token: string): VerifiedToken | undefined => {
-      // Streams can't wait for verification, so they continue until the token is found to be invalid.
+      // Streams can't wait for verification, so verify in the background. A stream continues until its token is found invalid.
       void jwt?.verify(token);
       const found = jwt?.resultOf(token);
       // Keep a valid result until a new one arrives, even if the verifier has evicted it.
@@ -205,7 +205,7 @@ class PresentedCaller implements CallerRights {
 
   #rejected(mode: AccessMode, failure: Failure, permission: string): Failure | undefined {
     const isEnforced = mode === 'enforce';
-    // The caller hasn't been authenticated yet, so this isn't a violation.
+    // The node was too busy to authenticate the caller, so don't report a violation.
     if (failure.kind === 'overloaded') return isEnforced ? failure : undefined;
     const isDenied = failure.kind === 'permission-denied';
     const identity = isDenied ? failure.identity : '';

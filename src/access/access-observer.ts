@@ -40,7 +40,7 @@ export class AccessObserver {
     const { identity, permission, problem } = rejected;
     metrics.accessRejected.with(identity, isEnforced ? 'refused' : 'reported').add();
     if (isEnforced) audit?.tell({ event: 'refused', ...rejected });
-    // The key omits the bucket, so that a caller can't flood the log by trying one bucket after another.
+    // The throttle key omits the bucket, so that a caller can't flood the log by trying one bucket after another.
     if (!this.#throttle.allows(`${identity} ${permission.split(':')[0]}`, env.clock.monotonicMs())) return;
     const what = isEnforced ? 'a call was rejected' : 'a call will be rejected once permissions are enforced';
     log.warn({ identity, permission }, `${what}: ${problem}`);

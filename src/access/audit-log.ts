@@ -43,9 +43,9 @@ export interface AuditLogOptions {
   readonly writes: boolean;
 }
 
-/** Keeps unauthenticated callers from filling the disk. */
+/** The rate limit for logged rejections, which keeps unauthenticated callers from filling the disk. */
 const rejectionsPerSecondMax = 100;
-/** Writes that fail with these codes count as rejections, because a caller can send any number of them. */
+/** Writes that fail with these codes are rate-limited like rejections, because a caller can send any number of them. */
 const rejectionCodes: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'PERMISSION_DENIED',

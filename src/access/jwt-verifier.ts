@@ -16,7 +16,7 @@ const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA 
 const toleranceSeconds = 30;
 /** How long a failure is cached. An invalid token can become valid if the node loads a new key or a clock is corrected. */
 const failureCacheMicros = 10_000_000;
-/** The size of each of the two caches. */
+/** The maximum number of entries in each of the two caches (valid and invalid tokens). */
 const rememberedMax = 10_000;
 /** The limit on concurrent verifications. */
 const checkingMax = 256;
@@ -35,7 +35,7 @@ export class JwtVerifier implements BackgroundService {
   readonly #clock: Clock;
   readonly #config: JwtConfig;
   readonly #valid = new Map<string, CheckedToken>();
-  /** A separate cache, so that an attacker can't evict valid tokens. */
+  /** Invalid tokens have their own cache, so that an attacker can't use them to evict valid tokens. */
   readonly #invalid = new Map<string, CheckedToken>();
   readonly #checking = new Map<string, Promise<void>>();
   /** The number of entries in `#checking` that are waiting for keys. */
@@ -75,7 +75,9 @@ export class JwtVerifier implements BackgroundService {
     return checking;
   }
 
-  /** Returns undefined if the token was skipped because of overload. A valid result stands until `verify` replaces it. */
+  /**
+   * Returns the cached result, or undefined if overload prevented verification. A valid result is kept until `verify` replaces it.
+   */
   resultOf(token: string): VerifiedToken | undefined {
     const name = hash('sha256', token);
     const invalid = this.#invalid.get(name);

@@ -11,10 +11,11 @@ import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 
-/** Roughly how long a revoked key is still accepted. */
+/** The reload interval, which is roughly how long a revoked key is still accepted. */
 const refreshMs = 300_000;
 /**
- * The minimum interval between reloads for unknown keys, so that an attacker can't force constant reloads. Also the retry interval.
+ * The minimum interval between reloads caused by unknown keys, so that an attacker can't force constant reloads. A failed load is
+ * also retried at this interval.
  */
 const pauseMs = 10_000;
 const fetchMsMax = 5_000;
@@ -55,14 +56,14 @@ export class KeySet {
     ];
   }
 
-  /** Loads the keys for the first time. Also resolves if that fails, because the node can still serve clients with other credentials. */
+  /** Loads the keys for the first time. Resolves even if that fails, because clients can still use other credentials. */
   async start(): Promise<void> {
     await this.#read();
     // The first token with an unknown key may trigger a read immediately.
     this.#readMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Whether the last read failed, so the provider may have keys that this node lacks. */
+  /** True if the last read failed, in which case the provider may have keys that this node lacks. */
   get isFailing(): boolean {
     return this.#failure !== undefined;
   }
@@ -97,9 +98,9 @@ export class KeySet {
     return await this.#keys(header, token);
   };
 
-  /** Reloads the keys because one is missing. Returns undefined if they were just read or the provider is down. */
+  /** Reloads the keys after a token named an unknown key. Returns undefined if they were just loaded or the provider is down. */
   readAgain(): Promise<void> | undefined {
-    // Waiting for a provider that hangs would use up the time that the client needs to try another node.
+    // Don't wait for a provider that may be hung, because the client needs the remaining time to try another node.
     if (this.isFailing) return undefined;
     const ageMs = this.#deps.env.clock.monotonicMs() - this.#readMs;
     return this.#reading ?? (ageMs < pauseMs ? undefined : this.#read());

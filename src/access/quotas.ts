@@ -3,7 +3,7 @@
 import type { Quota } from '../core/access/access-policy.ts';
 import { Allowance } from '../core/access/allowance.ts';
 
-/** Beyond this many identities and buckets, all usage is reset. */
+/** The maximum number of tracked identities and buckets. When it is exceeded, all usage is reset. */
 const usersMax = 20_000;
 
 /** Usage is tracked only for the limits that the quota sets. */

@@ -1,4 +1,4 @@
-/** Runs one partition's elections (Paxos phase 1) and tracks rival ballots. Their timing affects only performance. */
+/** Runs one partition's elections (Paxos phase 1) and tracks rival ballots. Election timing affects performance, but not safety. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { type KnownLeader, Leadership } from '../core/linearizable/leadership.ts';
@@ -15,7 +15,7 @@ export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' 
   readonly timers: Timers;
 }
 
-/** A request to all acceptors. `onRejected` is called after `heard`. */
+/** A request to all acceptors. `onRejected` is called after `Candidacy.heard` has recorded the rejection. */
 export type Query = Omit<OwnersQueryOptions, 'onRejected' | 'onCorrupt' | 'onOwnFailure'> & {
   readonly onRejected?: OwnersQueryOptions['onRejected'];
 };
@@ -33,7 +33,7 @@ const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
 /** An election is abandoned this long after the first rejection, because the previous leader may be hung. */
 const afterRejectionMs = 50;
-/** The loser of a tie gives the winner this long to take the next ballot. */
+/** After a tie, the losing node waits this long so that the other node can win the next ballot. */
 const afterTieMs = 200;
 const noKey = new Uint8Array(0);
 const noRound: Round = { round: 0, leader: undefined };
@@ -93,8 +93,8 @@ export class Candidacy {
       const groups = owners.groupsOf(this.#place);
       const round = Math.max(this.knownLeader.round, owners.roundsFrom) + 1;
       if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
-      // Don't start a hopeless election. Its promises would keep acceptors from copying older records from each other, and there
-      // might be no leader to rewrite those records.
+      // Don't start an election that can't be won. The resulting promises would keep acceptors from copying older records from each
+      // other, and there might be no leader to rewrite those records.
       if (!this.#isMajorityConnected(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
@@ -110,7 +110,7 @@ export class Candidacy {
     const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
-      /** Maps each acceptor to the rival store that it promised this same ballot to. */
+      /** For each acceptor that promised this ballot to a rival, the rival's store. */
       const rivals = new Map<number, number>();
       const onRejected: Query['onRejected'] = (promised, rival, owner) => {
         timers.after(afterRejectionMs, () => resolve(undefined));
@@ -131,7 +131,7 @@ export class Candidacy {
       return known.node === undefined;
     const rival = this.#heard.round === round ? this.#heard.leader : undefined;
     if (rival === undefined) return false;
-    // Two acceptors promised the ballot to themselves. If both retried, they would tie again.
+    // Both nodes promised the ballot to themselves. Only the one with the lower store ID retries, or they would tie again.
     if (this.#parts.leader.store < rival.store) return true;
     this.rest(afterTieMs);
     return false;

@@ -23,7 +23,7 @@ export interface KeyCollectionDependencies {
 }
 
 const collectMsMax = 5_000;
-/** How often a leader with tombstones to collect takes a new ballot. */
+/** The minimum age of a term before the leader takes a new ballot so that it can collect tombstones. */
 const roundMsMin = 3_600_000;
 
 export class KeyCollection {
@@ -35,7 +35,9 @@ export class KeyCollection {
     this.#roundMsMin = Math.min(roundMsMin, graceMs);
   }
 
-  /** `isForgettable` means that all acceptors have held the tombstone long enough. Best effort. Rejects with EngineError. */
+  /**
+   * Tries to collect a key. `isForgettable` means that all acceptors have held its tombstone long enough. Rejects with EngineError.
+   */
   async collect(
     { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
     isForgettable: boolean,
@@ -52,12 +54,12 @@ export class KeyCollection {
       // During a membership change, nodes other than the replicas may hold the key.
       if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
-      // Only tombstones need a new ballot. Live values with a TTL don't.
+      // Take a new ballot only for a tombstone, not for a live value with a TTL.
       isOfThisRound = !isLater && deletion.value === undefined;
       return isLater;
     };
     function* collectKey(led: Leadership, ledKey: LedKey): Asking<boolean> {
-      // The read deletes a value that has expired.
+      // Read the key first, because a read replaces an expired value with a tombstone.
       const { kind } = yield* serveRequest(led, ledKey, readRequest, leaders.clockOf(key));
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }

@@ -44,7 +44,7 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
 }
 
-/** A leader that has been silent for this long counts as dead. */
+/** A leader that hasn't responded for this long is considered dead. */
 const silentMsMax = 1_000;
 /** Even a healthy leader may miss a deadline that is shorter than this. */
 const shortDeadlineMs = 250;
@@ -64,8 +64,8 @@ type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
   /**
-   * The node did nothing. `isExcused` marks a timeout that doesn't count against the node, because the deadline was short or the
-   * node has responded to other calls since.
+   * The node did not execute the operation. `isExcused` is true for a timeout that doesn't indicate a node failure, because the
+   * deadline was short or the node has since responded to other calls.
    */
   | { readonly kind: 'refused'; readonly isExcused?: boolean }
   /** The node did nothing, because it has a different cluster map. */
@@ -81,7 +81,7 @@ export class KeyCoordinator implements KeyOperations {
   /** When each node last responded to a `leadKey` call. */
   readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
-  /** Aborted when the next map arrives. The waiting requests share it, because that map may never come. */
+  /** Aborted when the next map arrives. All waiting requests share it, so that waiters don't pile up if the map never arrives. */
   #mapArrival: AbortController | undefined;
 
   constructor(dependencies: KeyCoordinatorDependencies) {
@@ -93,7 +93,7 @@ export class KeyCoordinator implements KeyOperations {
       replicasOf: (place) => owners.replicasOf(place),
     });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
-      // Route new requests to another replica. This request stays, because the leader may have started it.
+      // Route new requests to another replica. Don't reroute this request, because the leader may have started executing it.
       if ((this.#respondedMs.get(route.node) ?? 0) < sentMs) this.#routes.failed(key, route);
     });
   }
@@ -119,7 +119,9 @@ export class KeyCoordinator implements KeyOperations {
     return await this.#findLeader(operation);
   }
 
-  /** Asks the leader to rewrite a key that is missing or corrupt on an acceptor. A failure is detected again later. */
+  /**
+   * Asks the leader to rewrite a key that is missing or corrupt on an acceptor. If this fails, a later check finds the key again.
+   */
   async tend(
     recordKey: Uint8Array,
     replication: number,
@@ -256,8 +258,8 @@ export class KeyCoordinator implements KeyOperations {
       const successor = partition.successorOf(lead);
       if (successor !== undefined) return { kind: 'not-leading', leader: successor };
       const { round } = lead;
-      // The records may be corrupt or the acceptors overloaded. A new leader would do no better, and an election would disrupt all
-      // other keys.
+      // If this node still reaches a majority, keep reporting it as the leader. The failure is then due to corrupt records or
+      // overloaded acceptors, so a new leader would do no better, and an election would disrupt the partition's other keys.
       const isLeading = partition.present === lead && progress.hasReachedMajority;
       return { kind: 'not-leading', leader: { node: isLeading ? self : undefined, round } };
     }
@@ -304,7 +306,8 @@ export class KeyCoordinator implements KeyOperations {
       this.#silences.add(passed, sentMs + silentMsMax);
       const responded = (outcome: CallOutcome): void => {
         const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
-        // A short call that timed out stays in `#silences`. Otherwise short calls alone would never reveal a dead leader.
+        // If a short timeout expires, keep the call in `#silences`. Otherwise, calls with short timeouts would never detect a dead
+        // leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
@@ -331,7 +334,7 @@ export class KeyCoordinator implements KeyOperations {
     throw new OperationError({ kind: 'not-enough-replicas', required, alive, advice });
   }
 
-  /** Waits for the next map. A new cluster gets the map that lists its voting stores as soon as all members are up. */
+  /** Waits for the next map. In a new cluster, the first map that lists voting stores is created as soon as all members are up. */
   #nextMap(deadlineMs: number): Promise<void> {
     const { env, layout } = this.#deps;
     if (this.#mapArrival === undefined) {
@@ -372,7 +375,7 @@ function resultOfLeader(led: LedHere): KeyResult {
   throw new NotLeadingError(led.leader);
 }
 
-/** Reports a failed read of the local store. The write was not sent. */
+/** Converts a failed read of the local store into an OperationError. No write was sent, so the outcome is `not-applied`. */
 function storageFailed(error: unknown): never {
   if (!(error instanceof EngineError)) throw error;
   const kind = error.code === 'disk-full' ? 'disk-full' : 'storage-failed';

@@ -1,7 +1,7 @@
 /**
  * Asks leaders to rewrite keys whose newest record is missing or corrupt on an acceptor. Acceptors can't always copy such records
- * from each other, because they may have since promised a higher ballot. Repairs are best effort: the next anti-entropy exchange or
- * read detects a failed one.
+ * from each other, because they may have since promised a higher ballot. Repairs are best effort: if one fails, the next
+ * anti-entropy exchange or read detects the problem again.
  */
 
 import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
@@ -54,9 +54,9 @@ export class KeyMaintenance {
   }
 
   /**
-   * Schedules the repair of a corrupt record. `corruption` is set if an acceptor reported it to this node as the leader. Every read
-   * of the key detects the corruption again, including the repair's own read. To avoid a loop when too few acceptors can read the
-   * key, repeated reports within a second of a repair are ignored.
+   * Schedules the repair of a corrupt record. `corruption` is set if this node is the leader and an acceptor reported the record.
+   * Every read of the key detects the corruption again, including the repair's own read. To avoid a loop when too few acceptors can
+   * read the key, repeated reports within a second of a repair are ignored.
    */
   damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));
@@ -118,7 +118,7 @@ export class KeyMaintenance {
       for (const [name, { recordKey, replication, damage: corruption }] of this.#waiting) {
         this.#waiting.delete(name);
         await throttle.take(1, 0);
-        // The local store may have already dropped the deleted bucket, and a repair would bring the key back.
+        // Skip keys of deleted buckets. The local store may have already dropped them, and a repair would bring them back.
         if (layout.bucketOf(recordKey)?.conflictPolicy !== 'linearizable') continue;
         this.#remember(name, corruption !== undefined);
         await keyCoordinator.tend(

@@ -21,8 +21,8 @@ export interface KeyOperation {
   /** Undefined if the operation comes from one of this node's clients. */
   readonly passedOn: PassedOn | undefined;
   /**
-   * For a read: a revision that the client has seen. The newest record in a majority's responses is sufficient if it is at least
-   * this recent. That record includes every committed write, even if it is not yet committed itself.
+   * For a read: a revision that the client has seen. If the newest record that a majority returns has at least this revision, the
+   * read doesn't need the leader. That record reflects every committed write, even if it is not yet committed itself.
    */
   readonly seenRevision?: number | undefined;
   /** For a read: the leader first rewrites the key if an acceptor lacks its newest record. */

@@ -31,7 +31,7 @@ export class KeyWaits {
     this.#deadlines.add(wait, deadlineMs);
   }
 
-  /** Wakes the requests that were waiting for a write, whether or not it succeeded. `acked` acceptors have stored it. */
+  /** Wakes the requests that were waiting for a write, even if it failed. `acked` is the number of acceptors that stored it. */
   ended(key: LedKey, stamp: number, acked: number): void {
     const ofKey = this.#waits.get(key);
     if (ofKey === undefined) return;

@@ -20,9 +20,9 @@ export interface LeaderRoute {
   readonly node: NodeId;
   /** The ballot of a leader that appears dead and that the node may replace, or 0. */
   readonly replaces: number;
-  /** True if the node must forward the operation, because only it can reach the leader. */
+  /** True if the node must forward the operation to the leader, which the sender can't reach directly. */
   readonly relay: boolean;
-  /** For a relay, the ballot of that leader. */
+  /** If `relay` is true, the ballot of the leader that the operation is forwarded to. */
   readonly relayedRound?: number;
 }
 
@@ -49,8 +49,9 @@ export class LeaderRoutes {
   /** When to stop avoiding each unresponsive node. */
   readonly #avoided = new Map<NodeId, number>();
   /**
-   * A node leaves this table as soon as it is known to lead. Otherwise two replicas that once competed for a ballot would keep
-   * being asked to replace each other for as long as clients write.
+   * The nodes that recently reported that they can't lead each partition. A node is removed as soon as it is known to be the
+   * leader. Otherwise, two replicas that once competed for a ballot would keep being asked to replace each other while clients
+   * write.
    */
   readonly #unable = new PartitionTable<Map<NodeId, Unable>>();
 
@@ -85,7 +86,7 @@ export class LeaderRoutes {
     if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
     else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
-      // A node that is no longer a replica of the partition has forgotten its ballot.
+      // The report is stale. If it came from the known leader, that node is no longer a replica and has forgotten its ballot.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
@@ -103,7 +104,7 @@ export class LeaderRoutes {
   /** Records that a node did not respond or did not execute the operation. */
   failed(place: KeyPartition, { node, relay, relayedRound }: LeaderRoute): void {
     const known = this.#known.get(place);
-    // A relay may fail long after its leader was replaced. Forgetting the new leader would trigger another election.
+    // A relayed call may fail long after its leader was replaced. Don't forget the new leader, as that would trigger an election.
     if (known !== undefined && (relay ? known.round === relayedRound : known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;

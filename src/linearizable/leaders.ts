@@ -19,7 +19,7 @@ export interface LeadersDependencies
   readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'replication'>) => void;
 }
 
-/** How often a leader checks whether it still reaches a majority. */
+/** How often a leader checks whether it can still reach a majority. */
 const watchMs = majorityMsMax / 4;
 /** How often leaders hand partitions back to their first replicas and commit keys whose writes timed out. */
 const cleanupMs = 60_000;
@@ -113,7 +113,7 @@ export class Leaders implements BackgroundService {
     });
   }
 
-  /** Commits idle keys. Otherwise the leader would keep them and their values in memory until its term ends. */
+  /** Commits the uncommitted records of idle keys. Otherwise the leader would keep them in memory until its term ends. */
   #settle(): void {
     for (const { present, place } of this.#partitions.values())
       for (const name of present?.unsettled() ?? [])

@@ -33,7 +33,7 @@ export interface LinearizableCallsDependencies {
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;
-  /** While the store is being rebuilt, it responds `other-store` to all leaders, so that it promises nothing. */
+  /** While the store is being rebuilt, it responds to all leaders with `other-store`, so that it makes no promises. */
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;

@@ -18,7 +18,7 @@ const lost: AskedResponse = { kind: 'unanswered', isSent: true };
 /** A node that has missed this many heartbeats is not treated as a leader. */
 const heartbeatsMissed = 2.5;
 
-/** The other members. `Peers` in production. */
+/** Access to the other members. Implemented by `Peers` in production. */
 export interface OwnerPeers {
   isUp(node: NodeId): boolean;
   latencyMs(node: NodeId): number;
@@ -63,7 +63,7 @@ export class OwnerClient {
     return keyRecoveryAdvice(this.#deps.layout.map, replicas, (node) => this.storeOf(node));
   }
 
-  /** Calls `done` once, possibly before it returns. `placedBy` is the version of the map that named the node as a replica. */
+  /** Calls `done` exactly once, possibly synchronously. `placedBy` is the version of the map that lists the node as a replica. */
   ask(node: NodeId, asked: AskedOwner, timeoutMs: number, done: Respond, placedBy: number): void {
     if (node === this.#deps.self) this.#askSelf(asked, done, placedBy);
     else askPeer(this.#deps.peers.link(node), asked, timeoutMs, done, placedBy);

@@ -51,7 +51,7 @@ type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kin
 export class OwnersQuery {
   readonly #parts: OwnersQueryParts;
   readonly #options: OwnersQueryOptions;
-  /** Arrays are cheaper than Sets for so few acceptors. `#reached` may contain duplicates. */
+  /** These are arrays because a Set costs more for so few acceptors. `#reached` may contain duplicates. */
   readonly #responded: number[] = [];
   readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
@@ -117,11 +117,11 @@ export class OwnersQuery {
         break;
       case 'damaged':
         onCorrupt({ owner: store, damage: response.damage });
-        // The acceptor's vote still counts.
+        // An acceptor with a corrupt record can still confirm the ballot.
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;
       case 'wrong-layout':
-        // Under a newer map, other nodes may hold the key, and could resurrect it after the acceptors remove the tombstone.
+        // Don't retry a removal. Under a newer map, other nodes may hold the key and could resurrect it once the tombstone is gone.
         if (needs === 'remove') break;
         this.#askAgain(store, node, placedBy);
         return;
@@ -135,8 +135,8 @@ export class OwnersQuery {
   }
 
   /**
-   * Retries once the newer map is in effect. The request is still valid if that map keeps the partition's acceptors. It has the
-   * same version number, so nothing is written twice.
+   * Retries a request once the newer map is in effect, provided that the partition's acceptors are unchanged. A retried write has
+   * the same version number as the original, so it can't be applied twice.
    */
   #askAgain(store: number, node: NodeId, placedBy: number): void {
     const { layout, owners } = this.#parts;
@@ -172,7 +172,7 @@ export class OwnersQuery {
   }
 }
 
-/** Decodes a response. Returns `undefined` if the record, which the sender has checked, was corrupted in transit. */
+/** Decodes a response. Returns `undefined` if the record was corrupted in transit (the sender has already verified it). */
 export function shownState(owner: number, { stamp, floor, record }: DoneResponse): ShownState | undefined {
   try {
     return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };

@@ -56,9 +56,9 @@ export interface RequestProgress {
   hasReachedMajority: boolean;
 }
 
-/** A leader steps down after this long without reaching a majority, and then stays out of elections for just as long. */
+/** A leader steps down if it can't reach a majority for this long, and then stays out of elections for the same period. */
 export const majorityMsMax = 1_000;
-/** A node with a longer disk queue doesn't lead. Followers accept the same amount from one leader (`PeerServerOptions`). */
+/** A node doesn't lead while more bytes than this are queued for its disk. Followers use the same limit (`PeerServerOptions`). */
 const queuedBytesMax = 64 * 2 ** 20;
 const drainPollMs = 2;
 const contendedUsers = 16;
@@ -68,7 +68,7 @@ export class PartitionLead {
   readonly #parts: PartitionLeadParts;
   readonly #candidacy: Candidacy;
   #lead: Leadership | undefined;
-  /** The inputs with which `present` last validated the term. */
+  /** The term, map and promise that `present` last validated. */
   #seen: { readonly lead: Leadership; readonly map: object; readonly promise: PartitionPromise } | undefined;
   #taking: Promise<Leadership | undefined> | undefined;
   /** The number of queries that are waiting for a majority. */
@@ -92,7 +92,7 @@ export class PartitionLead {
     const { owners, promises } = this.#parts;
     const { map } = owners;
     const promise = promises.get(this.place);
-    // Each request calls this several times, and the inputs rarely change.
+    // Skip the checks if nothing has changed, because each request calls this getter several times.
     const isSame = this.#seen?.lead === lead && this.#seen.map === map && this.#seen.promise === promise;
     if (isSame) return lead;
     const isOver = lead.round <= owners.roundsFrom;
@@ -113,7 +113,7 @@ export class PartitionLead {
     return lead === undefined || lead.isUsedUp || this.#isBehind ? undefined : lead;
   }
 
-  /** Returns this node's term, running an election if needed, or the known leader. See `LeaderRoute` for `replaces`. */
+  /** Returns this node's term, running an election if needed, or else the known leader. See `LeaderRoute` for `replaces`. */
   async ready(replaces: number): Promise<Leadership | KnownLeader> {
     await this.#ending?.promise;
     const { present } = this;
@@ -130,8 +130,8 @@ export class PartitionLead {
   }
 
   /**
-   * True if the local disk is far behind and the other acceptors can commit without it. Clients then don't wait for this disk, so
-   * without a limit their writes would pile up in memory.
+   * True if the local disk is far behind and the other acceptors can commit without it. Clients don't wait for the local disk in
+   * that case, so their writes would pile up in memory if this node kept leading.
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
@@ -139,7 +139,7 @@ export class PartitionLead {
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
-  /** Returns the leader of a higher ballot, which may be this node or another reachable one. */
+  /** Returns the leader of a ballot higher than this term's, if it is this node or another reachable node. */
   successorOf({ round }: Leadership): KnownLeader | undefined {
     const { present } = this;
     const leader =
@@ -204,7 +204,7 @@ export class PartitionLead {
     });
   }
 
-  /** Steps down if no majority has been reached for too long. Returns true if a query is still waiting for one. */
+  /** Steps down if queries have waited too long for a majority. Returns true if any query is still waiting. */
   watch(): boolean {
     this.#isWatched = this.#waiting > 0;
     if (!this.#isWatched) return false;
@@ -226,8 +226,8 @@ export class PartitionLead {
   }
 
   /**
-   * Ends the term after in-flight requests finish, and holds new requests until then. The next leader is the first replica, or this
-   * node with a new ballot.
+   * Waits for in-flight requests to finish and then ends the term. New requests block in the meantime. The next leader is either
+   * the first replica, or this node with a new ballot.
    */
   async stepDownWhenIdle(why: 'handed-back' | 'renewed', waitMs: number): Promise<void> {
     if (this.present === undefined || this.#ending !== undefined) return;
@@ -321,12 +321,12 @@ export class PartitionLead {
     }
     const { layout } = this.#parts;
     if (layout.serving !== layout.version) {
-      // Under the newer map, other nodes may also hold the key.
+      // Give up on the removal, because under the newer map other nodes may also hold the key.
       if (call.kind === 'remove') {
         goOn(undefined);
         return;
       }
-      // The local store must get each record first, and it rejects writes while a newer map is being stored.
+      // Wait for the new map. The local store must get each record first, but it rejects writes while a map is being persisted.
       void layout.reached(layout.version + 1).then(() => {
         if (this.present === lead) this.#execute(work, call, goOn);
         else goOn(undefined);

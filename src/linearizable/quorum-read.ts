@@ -1,7 +1,7 @@
 /**
  * Reads a key without its leader. A majority of the acceptors return their version numbers, and one also returns the record. If a
- * majority holds the highest version number, that record is current, because at least one of them has seen every write committed
- * before the read.
+ * majority holds the record with the highest version number, that record is current, because every write that was committed before
+ * the read has reached at least one acceptor in that majority.
  */
 
 import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agreement.ts';
@@ -20,7 +20,7 @@ export interface QuorumRead {
   readonly acked: number;
 }
 
-/** After this long, the read goes to the leader, which queries all acceptors. */
+/** After this timeout, the read falls back to the leader, which queries all acceptors. */
 const timeoutMs = 250;
 
 /** Resolves with `undefined` if the acceptors disagree or too few respond. See `KeyOperation` for `seenRevision`. */

@@ -1,6 +1,7 @@
 /**
- * Decides whether this node's store can replace a lost one. It must hold every committed write of its linearizable keys, which is
- * true after anti-entropy with the other acceptors under the map that lists it (core/cluster-map/voting-stores.ts).
+ * Decides whether this node's store is ready to replace a lost one. The store must hold every committed write of its linearizable
+ * keys. That is the case once it has completed anti-entropy with the other acceptors, under a cluster map that lists the store as
+ * the replacement (core/cluster-map/voting-stores.ts).
  */
 
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';

@@ -1,9 +1,9 @@
 /**
  * Brings the replacement for a lost store up to date, so that it can vote soon (store-catch-up.ts).
  *
- * An empty store first copies its linearizable keys in bulk, because anti-entropy would fetch them one by one. It makes no promises
- * during the copy. After a promise it would have to reject all older records of the partition, and the leader would have to rewrite
- * each of them. Abstaining is safe, because it looks like an unresponsive acceptor.
+ * An empty store first copies its linearizable keys in bulk, because anti-entropy would fetch them one by one. The store makes no
+ * promises during the copy. After a promise it would have to reject all older records of the partition, and the leader would have
+ * to rewrite each of them. Abstaining is safe, because to a leader the store just looks like an unresponsive acceptor.
  *
  * The copy may be incomplete. Correctness depends only on the anti-entropy exchanges that follow.
  */
@@ -25,7 +25,7 @@ export interface StoreRebuildDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
   /** Returns true if all partitions were copied. A newer map ends the copy early. */
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
-  /** A function, because anti-entropy waits for the copy and is therefore created after this service. */
+  /** Resolved lazily, because anti-entropy depends on this service and is therefore created after it. */
   readonly comparing: () => {
     readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
     readonly antiEntropy: { compareSoon(node: NodeId): void };
@@ -34,7 +34,10 @@ export interface StoreRebuildDependencies {
 
 /** How often to request the anti-entropy exchanges that are still needed. */
 const compareEveryMs = 1_000;
-/** A new map or a lost connection ends an attempt. Attempts are limited so that a down replica can't keep the store from voting. */
+/**
+ * The maximum number of copy attempts. A new map or a lost connection ends an attempt. Without a limit, an unavailable replica
+ * could keep the store from ever voting.
+ */
 const attemptsMax = 8;
 const retryMs = 500;
 
@@ -93,7 +96,7 @@ export class StoreRebuild implements BackgroundService {
   async #copy(signal: AbortSignal): Promise<void> {
     try {
       for (let attempt = 0; attempt < attemptsMax && this.#isAwaitingVote; attempt++) {
-        // Even the first attempt is deferred, so that it doesn't delay adopting the map, which clients wait for.
+        // Defer even the first attempt, so that the copy doesn't delay the switch to the new map, which clients are waiting for.
         await sleep(this.#deps.env.timers, attempt === 0 ? 0 : retryMs, signal);
         if (signal.aborted || !this.#isAwaitingVote || (await this.#copyMissing(signal))) return;
       }

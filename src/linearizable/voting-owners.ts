@@ -37,7 +37,7 @@ export class VotingOwners {
     return this.#layout.map.roundsFrom ?? 0;
   }
 
-  /** Returns the same object for as long as the map is unchanged. */
+  /** Returns the partition's acceptors. The result is the same object for as long as the map is unchanged. */
   groupsOf({ replication, partition }: KeyPartition): OwnerGroups {
     this.#follow();
     // The layout returns the same object for all partitions with the same replicas.

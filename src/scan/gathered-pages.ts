@@ -1,4 +1,4 @@
-/** Batches a scan's page requests to one replica per event-loop iteration, because there are thousands of small partitions. */
+/** Combines concurrent page requests to one replica into a single call, because a scan reads thousands of small partitions. */
 
 import type { PageClient, PageRequest, PageResponse, PagesClient } from './partition-pages.ts';
 
@@ -43,7 +43,7 @@ export class GatheredPages implements PageClient {
     try {
       await this.#askOnce(wanted);
     } catch (error) {
-      // This is a bug. Fail the requests that have no response yet, so that the scan sees it.
+      // An exception here indicates a bug. Fail the pending requests, so that the error reaches the scan.
       for (const { failed } of wanted) failed(error);
     }
   }

@@ -37,7 +37,7 @@ const contents = {
 } as const;
 
 const noBytes = new Uint8Array(0);
-/** Includes the time that a request spends queued and throttled. */
+/** The timeout for a page request, including the time that it spends queued and throttled. */
 const timeoutMs = 10_000;
 
 export type PageCalls = Required<Pick<PeerCallHandlers, 'scanPartition'>>;
@@ -254,7 +254,7 @@ async function reversedPage(
   return { kind: 'pages', pages: [{ records, through, hash }] };
 }
 
-/** Returns the trailing records that fit in a page, and always at least one. */
+/** Returns as many of the last records as fit in a page, but always at least one. */
 function fitting(records: readonly PagedRecord[], recordsMax: number): readonly PagedRecord[] {
   let from = records.length;
   for (let bytes = 0; from > 0 && records.length - from < recordsMax && bytes < pageBytesMax; from--) {

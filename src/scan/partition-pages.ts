@@ -58,7 +58,7 @@ export interface PageClient {
   read(request: PageRequest, placedBy: number): Promise<PageResponse>;
 }
 
-/** The pages of a nonempty prefix of the requested partitions. */
+/** The pages of the first few requested partitions. A successful response has at least one page. */
 export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
 
 export interface PagesClient {
@@ -80,12 +80,12 @@ export interface PartitionPagesDependencies {
 
 /** The maximum number of records across all pages of one request. */
 export const pageRecordsMax = 1_024;
-/** A response ends with the record that brings it to this size. */
+/** A response ends once it reaches this size. Its last record may take it over the limit. */
 export const pageBytesMax: number = 256 * 1024;
-/** A response also ends after this many records have been read, including skipped tombstones and values that were not requested. */
+/** A response also ends once this many records have been read from the disk, including tombstones that were skipped. */
 const readRecordsMax = 4_096;
 const readBytesMax = 4 * 2 ** 20;
-/** The maximum number of requests that are reading or throttled at once. More would only delay clients and use more memory. */
+/** The limit on concurrent requests, including throttled ones. A higher limit would only delay clients and use more memory. */
 const readsMax = 4;
 
 /** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */

@@ -45,7 +45,7 @@ export interface ScannedContent<Read> {
   readonly ownersOf: (partition: PartitionId) => ScannedOwners;
   readonly records: boolean;
   readonly withDeleted: boolean;
-  /** Reads a key whose replicas differ, at the scan's level. `undefined` skips the key, and a rejection ends the scan. */
+  /** Reads a key whose replicas differ, at the scan's consistency level. `undefined` skips the key, and an error ends the scan. */
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   readonly recordsMax: number;
   /** True to return only one key from each key group. */
@@ -69,13 +69,13 @@ export interface ScannedPart<Read> {
 /** The maximum number of attempts to read a part when replicas fail. */
 const attemptsMax = 8;
 const pauseMs = 100;
-/** Longer than a new map takes to reach all nodes. */
+/** How long to wait for a new map. This is longer than a map takes to reach all nodes. */
 const newMapMs = 10_000;
 /** The approximate memory overhead of a key, excluding its bytes and its record. */
 const keyBytes = 200;
 /** The maximum number of concurrent key reads. */
 const readsMax = 32;
-/** Reading one key from several replicas costs as much as listing this many records. */
+/** For throttling, reading one key from several replicas counts as listing this many records. */
 const recordsPerRead = 20;
 
 type Replicas = readonly [NodeId, ...NodeId[]];
@@ -86,9 +86,9 @@ export class PartitionScan<Read> {
   readonly #partition: PartitionId;
   /** The replicas that have failed. They are retried only if too few other replicas are up. */
   readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
-  /** The replicas that failed because their release has no scans. */
+  /** The replicas that failed because their release doesn't support scans. */
   readonly #unsupported = new Set<NodeId>();
-  /** True once the Merkle roots have differed, since they probably still do. */
+  /** True once the Merkle roots have differed. Later parts skip the comparison, because the roots probably still differ. */
   #differs = false;
 
   constructor(deps: PartitionScanDependencies, content: ScannedContent<Read>, partition: PartitionId) {
@@ -225,7 +225,7 @@ export class PartitionScan<Read> {
   }
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
-    // Either node may have the newer map. The wait is limited because the peer may have reverted to its old map.
+    // Either node may have the newer map. Limit the wait, because the peer may have reverted to its old map.
     await Promise.race([
       this.#deps.layout.reached(layoutVersion + 1),
       sleep(this.#deps.env.timers, newMapMs),

@@ -44,10 +44,10 @@ const aheadMax = 128;
 /** The read-ahead doubles after each partition with at most this many keys. */
 const fewKeys = 128;
 
-/** The page size for listing key groups. It covers many small groups without reading much of a large one. */
+/** The page size for listing key groups. It is large enough to span many small groups, but wastes little on a large group. */
 const groupRecordsMax = 128;
 
-/** The limit on buffered read-ahead, which the node holds even if the client stops reading. A single part may exceed it. */
+/** The limit on buffered read-ahead, which stays in memory even if the client stops reading. A single part may exceed the limit. */
 const aheadBytesMax = 2 ** 20;
 
 /** The read-ahead of one partition. */
@@ -125,7 +125,7 @@ export async function* scanRange<Read>(
     ahead.push(new Reading(scan, partition, rest, held));
   };
   for (;;) {
-    // Start reads in batches, so that the requests share a socket write, and so do the responses.
+    // Start reads in batches, so that several requests or responses can share one socket write.
     if (ahead.length <= width >> 1) while (ahead.length < width && following <= last) begin();
     const reading = ahead.shift();
     // The scan resumed at the very end of the range.
@@ -141,7 +141,7 @@ export async function* scanRange<Read>(
       part = await scan.next(rangeAfter(range, part.through));
     }
     keys += part.found.length;
-    // Partitions are similar in size, so aiming for half of the buffer leaves room for nearly every read.
+    // Size the read-ahead to fill half of the buffer. Partitions are similar in size, so nearly every read will then fit.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
     const wanted = keys <= fewKeys ? width * 2 : width >> 1;
     width = Math.max(aheadMin, Math.min(aheadMax, fitting, wanted));

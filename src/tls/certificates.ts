@@ -81,7 +81,7 @@ export class Certificates implements BackgroundService {
     this.#listeners.push(listener);
   }
 
-  /** Days until the first certificate of each role in the chain expires. */
+  /** For each role in the chain, the number of days until the earliest expiration among its certificates. */
   get daysLeft(): readonly (readonly [certificate: string, days: number])[] {
     const days = new Map<string, number>();
     for (const { role, life } of this.#current.chain) {
@@ -192,7 +192,7 @@ export class Certificates implements BackgroundService {
   /** Logs each new alarm once. After a certificate expires, clients can't fetch status or metrics, so only the log shows the cause. */
   async #checkCurrent(): Promise<void> {
     const current = this.#current;
-    // An expired certificate has its own alarm.
+    // Skip the test handshake for an expired certificate, which has its own alarm.
     const isInvalid = this.#invalidLink(current) !== undefined;
     if (this.#options.hasPeers() && !isInvalid && this.#accepted !== current) {
       const rejection = await this.#rejectionOf(current);

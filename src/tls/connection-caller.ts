@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Caller } from '../core/tls/caller.ts';
 
-/** A property instead of a WeakMap entry, because node:http2 exposes its sockets only through a proxy. */
+/** The caller is stored as a socket property, not in a WeakMap, because node:http2 exposes its sockets only through a proxy. */
 const callerMark = Symbol('caller');
 type Marked = Socket & { [callerMark]?: Caller };
 

@@ -23,7 +23,7 @@ export interface Credentials {
   readonly chain: readonly [ChainLink, ...ChainLink[]];
   /** The certificate's subject. */
   readonly bearer: Caller;
-  /** False if the extended key usage of the certificate rules out TLS servers. */
+  /** False if the certificate's extended key usage doesn't allow server authentication. */
   readonly allowsServerAuth: boolean;
 }
 
@@ -52,7 +52,7 @@ const rules: SecureContextOptions = {
     'ECDHE-ECDSA-CHACHA20-POLY1305',
     'ECDHE-RSA-CHACHA20-POLY1305',
   ].join(':'),
-  // A resumed session skips certificate verification, so it could outlive the CA that signed the client's certificate.
+  // Disable session tickets. A resumed session skips certificate verification, so it could outlive the client's CA.
   secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
 };
 
@@ -78,7 +78,7 @@ export function credentialsOf(texts: CredentialTexts, files: CredentialFiles): C
   };
 }
 
-/** Follows the issuers as OpenSSL does: it prefers trusted certificates, and among renewed copies the one that expires last. */
+/** Builds the chain as OpenSSL does. Trusted issuers are preferred, and among renewed certificates, the one that expires last. */
 function chainOf(
   leaf: X509Certificate,
   intermediates: readonly X509Certificate[],

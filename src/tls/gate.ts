@@ -32,16 +32,16 @@ export interface GateOptions {
   /** The ALPN protocol (RFC 7301). */
   readonly protocol: 'h2' | 'http/1.1';
   /**
-   * True if the port serves some unauthenticated requests, and therefore reports rejections itself. By default, the gate reports
-   * them.
+   * True if the port serves some unauthenticated requests, in which case its handler reports rejections. By default, the gate
+   * reports them.
    */
   readonly servesUnauthenticated?: boolean;
   /**
-   * The limit on pending handshakes plus rejected connections. At the limit, the gate closes the oldest rejected connection, or
-   * else the oldest handshake, so idle connections can't lock out clients.
+   * The limit on the total number of pending handshakes and rejected connections. At the limit, the gate closes the oldest rejected
+   * connection, or else the oldest handshake, so that idle connections can't lock out clients.
    */
   readonly handshakesMax: number;
-  /** The handshake timeout, measured from accept. A rejected connection is closed after the same delay. */
+  /** The handshake timeout, measured from when the connection is accepted. It also limits how long a rejected one stays open. */
   readonly handshakeMsMax: number;
 }
 
@@ -66,7 +66,7 @@ interface Arrival {
 }
 
 const handshakeByte = 22;
-/** Warn after this many consecutive aborted handshakes. Fewer may just mean that a client exited. */
+/** Warn only after this many consecutive aborted handshakes, because one or two may just mean that a client exited. */
 const abortedHandshakesMin = 3;
 const abortingAddressesMax = 1000;
 const warningEveryMs = 60_000;
@@ -74,11 +74,11 @@ const warningEveryMs = 60_000;
 export class Gate {
   readonly #deps: GateDependencies;
   readonly #options: GateOptions;
-  /** Never listens. It is handed the connections that start with a TLS handshake. */
+  /** This server never listens. The gate hands it the connections that start with a TLS handshake. */
   readonly #server: Server;
-  /** Keyed by remote address and port, which is all that a raw socket and its TLS socket share. */
+  /** Pending connections, keyed by remote address and port, because a raw socket and its TLS socket share no other identifier. */
   readonly #arrivals = new Map<string, Arrival>();
-  /** Rejected connections that are still open to receive the error. */
+  /** Rejected connections that are kept open so that the client can receive the error. */
   readonly #strangers = new Set<Socket>();
   /** Connections that haven't sent their first TLS record. They are evicted before other handshakes. */
   readonly #silent = new Set<string>();
@@ -263,8 +263,8 @@ export class Gate {
 }
 
 /**
- * Detects the protocol without consuming any bytes. For TLS, waits for the whole first record, because TLS state takes a thousand
- * times as much memory as the few bytes that a stalled client has sent.
+ * Detects the protocol without consuming any bytes. For TLS, waits for the whole first record, so that a stalled client can't make
+ * the node allocate TLS state, which takes about a thousand times as much memory as the few bytes that the client sent.
  */
 function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): void {
   let bytes: Buffer = Buffer.alloc(0);
@@ -282,7 +282,7 @@ function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): v
 }
 
 const recordHeadBytes = 5;
-/** A longer record is invalid, and the TLS library will reject it. */
+/** The most bytes to wait for. A longer record is invalid, and the TLS library will reject it. */
 const recordBytesMax = 16 * 1024;
 
 /** Returns the length of the first record, including its header (RFC 8446, 5.1). */

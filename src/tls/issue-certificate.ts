@@ -67,7 +67,7 @@ export async function issueCertificate(
 ): Promise<KeyPair> {
   const issuer = new X509Certificate(authority.certificate);
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
-  // A node is both a server and, toward its peers, a client.
+  // A node acts both as a server and as a client of its peers.
   const usages = [
     ExtendedKeyUsage.clientAuth,
     ...(bearer.kind === 'node' ? [ExtendedKeyUsage.serverAuth] : []),

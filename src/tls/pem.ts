@@ -69,7 +69,9 @@ function noCertificateError(text: string, file: string): Error {
   return new Error(`${file} contains no certificate in PEM format${binaryAdvice(text, 'x509')}`);
 }
 
-/** DER and PKCS #12 files begin with the tag of an ASN.1 sequence, which is also the character 0. */
+/**
+ * Suggests a conversion for DER and PKCS #12 files. They begin with the ASN.1 sequence tag, which is the character "0" in ASCII.
+ */
 function binaryAdvice(text: string, command: 'x509' | 'pkey'): string {
   if (!text.startsWith('0') || !text.includes('\ufffd')) return '';
   return `; convert a DER file with "openssl ${command} -inform der", or a PKCS #12 file with "openssl pkcs12 -nodes"`;

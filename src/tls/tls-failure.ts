@@ -4,7 +4,7 @@ import { certificateProblem, problemText } from '../core/tls/certificate-problem
 export function tlsFailureText(error: NodeJS.ErrnoException, wallMs: number): string | undefined {
   const { code, message } = error;
   if (code === undefined) return undefined;
-  // The response isn't TLS. Check the message too, because the code is just EPROTO during a write.
+  // Detect a response that isn't TLS. Check the message too, because during a write the error code is just EPROTO.
   if (/wrong.version.number|packet.length.too.long|http.request$/i.test(`${message} ${code}`)) {
     return 'the port uses plaintext instead of TLS';
   }

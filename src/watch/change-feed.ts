@@ -24,8 +24,8 @@ export interface ChangedPlace {
 }
 
 /**
- * Returns the record as a client may see it. A `damaged` record will produce another change when it is repaired. `forgotten` means
- * that the key was deleted and its tombstone has been collected. Throws EngineError.
+ * Returns the record to show to a client. `damaged` means that the record is corrupt, and its repair will produce another change.
+ * `forgotten` means that the key was deleted and its tombstone has been collected. Throws EngineError.
  */
 export type ShowRecord = (recordKey: Uint8Array) => Uint8Array | 'damaged' | 'forgotten';
 
@@ -53,13 +53,13 @@ export interface ChangeFeedDependencies {
   readonly env: Env;
   readonly layout: WatchedLayout;
   readonly shown: ShowRecord;
-  /** Resolves when the record's newest change has been written to the disk. Returns `undefined` if it already has. */
+  /** Resolves when the record's newest change has been written to the disk. Returns `undefined` if no write is pending. */
   readonly storing: (recordKey: Uint8Array) => Promise<void> | undefined;
   /** Resolves when all previously queued writes have been written, though not necessarily fsynced. Rejects with EngineError. */
   readonly written: () => Promise<void>;
   /** Returns a greater number each time, even after a restart. */
   readonly nextName: () => number;
-  /** Called when the log starts or stops. `changed` must be called while it runs. The log is initially stopped. */
+  /** Called when the log starts or stops. It is initially stopped. While it runs, every change must be reported to `changed`. */
   readonly onKept: (isKept: boolean) => void;
 }
 
@@ -87,14 +87,14 @@ export interface FoundChanges {
   readonly entries: readonly RangeEntry[];
 }
 
-/** The approximate size of a batch. A larger record is sent alone. A client that stops reading keeps a few batches in memory. */
+/** The approximate size of a batch. A larger record is sent alone. The node buffers a few batches for each stalled client. */
 export const pieceBytes: number = 32 * 1024;
 const keysPerPiece = 1_000;
 /** The number of changes to check before yielding to the event loop. */
 const changesPerTick = 5_000;
 const entryBytes = 64;
 const lookMs = 1_000;
-/** The partition and key of the log entry that marks the start of a watch. No record has them. */
+/** The partition and key of the log entry that marks the start of a watch. No real record has an empty key. */
 const noPartition = partitionId(0);
 const noKey = new Uint8Array(0);
 const noRecord = new Uint8Array(0);
@@ -109,7 +109,7 @@ export class ChangeFeed implements BackgroundService {
   #writtenTo: number | undefined;
   #askedAtMs = 0;
   #timer: Timer | undefined;
-  /** Callbacks that wake waiting readers without a change. */
+  /** Callbacks that wake the waiting readers even though no key has changed. */
   readonly #sleepers = new Set<() => void>();
   #isStopped = false;
 
@@ -137,7 +137,7 @@ export class ChangeFeed implements BackgroundService {
     return this.#log;
   }
 
-  /** Appends a marker for the start of a watch, which only a later anti-entropy exchange can cover. */
+  /** Appends a marker for the start of a watch, so that only anti-entropy exchanges that begin later count for that watch. */
   mark(): LogPlaceHere | undefined {
     const log = this.begin();
     return log && { log: log.name, position: log.append(noPartition, noKey) };
@@ -163,7 +163,9 @@ export class ChangeFeed implements BackgroundService {
     this.#waits.changed(partition, recordKey, log.append(partition, recordKey));
   }
 
-  /** Records a successful exchange. A reader at the current end of the log has all that the peer held at its start. */
+  /**
+   * Records a successful exchange. A reader at the current end of the log has seen all that the peer held when the exchange began.
+   */
   comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
     if (log === undefined) return;
@@ -192,8 +194,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Returns a time, in Unix microseconds, such that a reader at this position has seen everything that any replica of its
-   * partitions held then. Returns 0 if unknown, for example during a membership change.
+   * Returns a time, in Unix microseconds, such that a reader at this position has seen all the data that the replicas of its
+   * partitions held at that time. Returns 0 if unknown, for example during a membership change.
    */
   knownUntil({ ownerClass, others }: FollowedShare, position: number): number {
     if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.env.clock.wallMicros() : 0;
@@ -243,7 +245,8 @@ export class ChangeFeed implements BackgroundService {
 
   /**
    * Reads the changed records after they reach the disk, because local reads see only written data. Resolves with `undefined` if a
-   * tombstone has been collected: without its context, the client couldn't tell that the deletion is newer than its value.
+   * tombstone has been collected. Without the tombstone's context, a client couldn't tell that the deletion is newer than the value
+   * it holds.
    */
   async #told(log: ChangeLog, { places, position }: ChangesFound): Promise<FoundChanges | undefined> {
     const { shown, storing } = this.#deps;
@@ -313,7 +316,7 @@ export class ChangeFeed implements BackgroundService {
       () => {
         if (log === this.#log) this.#writtenTo = Math.max(this.#writtenTo ?? 0, end);
       },
-      // The store's own listeners stop the node.
+      // If the disk has failed, the store's own listeners stop the node.
       () => undefined,
     );
   }
@@ -334,7 +337,7 @@ export class ChangeFeed implements BackgroundService {
 
 interface ChangesFound {
   readonly position: number;
-  /** Ordered by each key's first change. */
+  /** The changed keys, in the order of their first change. */
   readonly places: ReadonlyMap<string, ChangedPlace & { readonly position: number }>;
 }
 

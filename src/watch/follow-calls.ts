@@ -1,4 +1,4 @@
-/** Serves this replica's changes to watches on other nodes and on this one. A single peer call covers all steps of a watch. */
+/** Serves this replica's changes to local and remote watches. All steps of a watch use the same peer call, `followChanges`. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -60,7 +60,7 @@ export function followCalls(deps: FollowCallsDependencies): FollowCalls {
   };
 }
 
-/** Sends a request of a watch to a replica, which may be this node. */
+/** Sends a watch's request to a replica, which may be this node. */
 export async function askReplica(
   deps: FollowCallsDependencies,
   node: NodeId,
@@ -138,7 +138,10 @@ interface RecordPage extends ListPosition {
   readonly done: boolean;
 }
 
-/** A page ends after this many partitions, so that the follower's requests keep the log alive even if all partitions are empty. */
+/**
+ * The maximum number of partitions per page. Even if all partitions are empty, the follower then calls often enough to keep the
+ * log alive.
+ */
 const partitionsPerPage = 256;
 
 /** Lists a page of the watched records on this node, when a watch begins and after a gap. Rejects with EngineError. */

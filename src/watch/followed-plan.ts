@@ -18,7 +18,7 @@ export interface FollowedPlan {
   readonly sum: number;
   /** The map version. */
   readonly version: number;
-  /** For each other replica, the `list` indexes of the followed replicas that it shares partitions with. */
+  /** Maps each of the other replicas to the `list` indexes of the followed replicas that share a partition with it. */
   readonly sharing: ReadonlyMap<NodeId, readonly number[]>;
 }
 
@@ -97,7 +97,7 @@ export class FollowedPlans {
     return now?.places.every((place, at) => place === plan.places[at]) === true ? now : undefined;
   }
 
-  /** The change logs have no entries for the keys that disappeared with a deleted bucket, so a watch from before it has a gap. */
+  /** Returns true if the bucket was deleted after this map version. That causes a gap, because the logs omit the dropped keys. */
   #wasDeletedAfter(mapNumber: number): boolean {
     return this.#deps.layout.deletedBy(this.bucket) > mapNumber;
   }

@@ -1,4 +1,4 @@
-/** Computes the partitions that a watch follows on this node: those for which it is the first replica in the watch's list. */
+/** Computes this node's share of a watch: the partitions for which this node is the first replica in the watch's list. */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';

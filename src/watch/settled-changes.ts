@@ -1,11 +1,11 @@
 /**
  * Syncs this replica with its peers before a watching client reads or receives the existing keys. When a watch starts, a write may
- * have reached only this replica. A QUORUM read could miss it, and the watch would never report it. So this node runs anti-entropy
- * with enough peers that every QUORUM read includes one with all of its data. Afterward, this replica also has every previously
- * acknowledged write.
+ * have reached only this replica. A QUORUM read could miss that write, and the watch would never report it. To prevent this, the
+ * node runs anti-entropy with enough peers that every QUORUM read reaches a replica that has all of this node's data. Afterward,
+ * this replica also has every previously acknowledged write.
  *
  * An unrepairable key delays a watch only briefly. Its partition is then skipped, and the node logs that the watch may miss earlier
- * writes there.
+ * writes to that partition.
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
@@ -49,12 +49,12 @@ const retryMs = 250;
 /** A corrupt record is usually repaired within this time, because the repair queries all of its replicas. */
 const repairMs = 10_000;
 
-/** The result of an incomplete exchange. Watches can neither fail over to the peer nor claim to have seen all of its data. */
+/** The result of an incomplete exchange. A watch can't use it to fail over to the peer or to advance `knownUntil`. */
 const incompleteExchange = { begunAtMicros: undefined, place: undefined };
 
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
-  /** The current run for each owner class. Callers that arrive during a run wait for it, and then start another if necessary. */
+  /** The sync in progress for each owner class. Concurrent callers wait for it, and then start another sync if necessary. */
   readonly #runs = new Map<number, Promise<void>>();
   /** When unrepairable keys were first seen, by owner class and node. */
   readonly #leftSinceMs = new Map<string, number>();
@@ -122,7 +122,7 @@ export class SettledChanges {
     let run = this.#runs.get(ownerClass);
     if (run === undefined) {
       run = this.#compareAll(share).finally(() => this.#runs.delete(ownerClass));
-      // Waiting callers receive the error, but all of them may have timed out.
+      // Avoid an unhandled rejection if all waiting callers have timed out. Callers that are still waiting receive the error.
       run.catch(() => undefined);
       this.#runs.set(ownerClass, run);
     }
@@ -153,7 +153,7 @@ export class SettledChanges {
     if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);
   }
 
-  /** An exchange under another map doesn't count, because the two nodes may share other partitions now. */
+  /** Runs an exchange. Its result is ignored if it ran under another map, because the nodes may share different partitions. */
   async #compare(
     node: NodeId,
     ownerClass: OwnerClass,

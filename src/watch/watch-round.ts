@@ -1,9 +1,9 @@
 /**
  * One phase of a watch, during which it follows a fixed set of replicas and sends the changes in their logs to the client.
  *
- * Each replica first syncs with its peers (settled-changes.ts). Only then has the client received all existing data, or can read
- * it. Changes are sent from the start, unless the client requested the existing keys. In that case the replica lists its records
- * first.
+ * Each replica first syncs with its peers (settled-changes.ts). Only after that is the client guaranteed to receive, or be able to
+ * read, all existing data. Changes are sent right away, unless the client requested the existing keys. In that case the replica
+ * lists its records first.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -45,19 +45,19 @@ interface FollowedReplica extends FollowedPlace {
   isSettled: boolean;
 }
 
-/** The client gets a heartbeat after this much silence. */
+/** The client gets a heartbeat if nothing has been sent for this long. */
 const silentMsMax = 10_000;
 const lookMs = 1_000;
 /** How often to ask the other replicas to keep their logs, which they drop when idle. */
 const keepEveryMs = 60_000;
 /** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
 const waitMs = 5_000;
-/** The long-poll time after a replica's first response. */
+/** The long-poll timeout after a replica's first response. It then grows until it reaches `waitMs`. */
 const waitMsFirst = 250;
 /** A replica that is unreachable for this long is replaced. */
 const unreachableMsMax = 1_000;
 const retryMs = 50;
-/** A listing pauses to send changes once this many are pending. The smallest log holds 1,000 changes with maximum-length keys. */
+/** A listing pauses to send changes once this many are pending. Even the smallest log holds 1,000 changes with the longest keys. */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
 
@@ -110,7 +110,7 @@ export class WatchRound {
     return this.#hasBegun;
   }
 
-  /** Resolves when the last message has been delivered, so the watch can continue. Rejects if it can't be sent. */
+  /** Resolves when the most recent message has been delivered, so that the watch can continue. Rejects if delivery fails. */
   get told(): Promise<void> {
     return this.#telling;
   }
@@ -190,13 +190,13 @@ export class WatchRound {
     return !this.#isOver;
   }
 
-  /** Sends the changes up to `end`. Otherwise the log could drop them before a long listing is done. */
+  /** Sends the changes up to `end`, so that the log doesn't evict them during a long listing. */
   async #catchUp(replica: FollowedReplica, end: number): Promise<void> {
     if (end - replica.position < changesBehindMax) return;
     while (replica.position < end && (await this.#readOn(replica, 0)));
   }
 
-  /** Waits until the replica has synced with its peers. With `isAlone`, it also sends changes, as no other task does. */
+  /** Waits until the replica has synced with its peers. `isAlone` means that no other task sends its changes, so this one must. */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const start = { ...replica };
     while (!this.#isOver) {
@@ -308,7 +308,7 @@ export class WatchRound {
     if (nowMs - this.#keptAtMs >= keepEveryMs) {
       this.#keptAtMs = nowMs;
       const others = [...this.#plan.sharing.keys()].filter((node) => !this.#plan.list.includes(node));
-      // A failed request is repeated at the next interval. Until then, the watch can't fail over to that node.
+      // A failed request is retried at the next interval. Until then, the watch can't fail over to that node.
       for (const node of others) void ask(node, this.#query(FollowChanges_Step.STEP_BEGIN));
     }
     // A client that still has messages queued needs no heartbeat.

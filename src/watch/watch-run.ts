@@ -53,7 +53,7 @@ export async function runWatch(
     } finally {
       round.end({});
     }
-    // Wait for the last message, because the next `WatchRound` starts after it and sends that position to the client.
+    // Wait until the last message is delivered, because the next `WatchRound` sends the client a token that points past it.
     await Promise.race([round.told, gone]);
     if (round.hasBegun) {
       isGap = false;

@@ -19,15 +19,15 @@ export type OwnerCall =
   /** Reads the acceptor's record. `round` is the leader's ballot, or 0 for a leaderless read. */
   | { readonly kind: 'read'; readonly round: number }
   /**
-   * A leader's write. `stamp` belongs to the leader's ballot. `mends` is the ID of the corruption that the leader knew about before
-   * it wrote the record, or 0.
+   * A leader's write. `stamp` is a version number from the leader's ballot. `mends` is the ID of the corruption that this write
+   * repairs, or 0. The leader must have learned of that corruption before it created the record.
    */
   | { readonly kind: 'write'; readonly stamp: number; readonly mends: number }
   /**
-   * A copy of another acceptor's record. It counts as a delayed write from the leader that wrote the record, so a promise rejects
-   * it like any other write. A copy doesn't raise the promise, because older records of other keys may still need to be copied.
-   * Promises up to `roundsFrom` are ignored, because those ballots have no leaders left (see `roundsFromOf`). Otherwise the cluster
-   * could never recreate lost copies.
+   * A copy of another acceptor's record. It counts as a delayed write from the leader that wrote the record, so an acceptor that
+   * has promised a higher ballot rejects it. A copy doesn't raise the promise, because older records of other keys may still need
+   * to be copied. Promises for ballots up to `roundsFrom` are ignored, because those ballots have no leaders left (see
+   * `roundsFromOf`). Otherwise the cluster could never recreate lost copies.
    */
   | { readonly kind: 'copy'; readonly stamp: number; readonly roundsFrom: number }
   /** Removes a tombstone that all acceptors have reported. */
@@ -41,7 +41,7 @@ export type OwnerCall =
   | { readonly kind: 'raise-floor'; readonly round: number; readonly floor: number };
 
 export type OwnerResponse =
-  /** The acceptor has promised `round` or holds a record from it, and `round` is greater than the call's ballot. */
+  /** The acceptor has promised ballot `round`, or holds a record written in it, and `round` is higher than the call's ballot. */
   | { readonly kind: 'refused'; readonly round: number }
   /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
   | { readonly kind: 'damaged'; readonly damage: number }
@@ -51,7 +51,7 @@ export type OwnerResponse =
 
 export interface OwnerDecision {
   readonly response: OwnerResponse;
-  /** The same object as before if the promise is unchanged. It must be stored no later than `change`. */
+  /** The promise after the call, which is the same object if unchanged. It must be persisted no later than `change`. */
   readonly promise: PartitionPromise;
   /** Whether to replace the key's record with the call's record, or to remove it. */
   readonly change: 'store' | 'remove' | undefined;
@@ -68,7 +68,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   if (round < least && !isReader)
     return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
-  // The sender's record may be older than the lost one, unless the sender wrote it after learning of the corruption.
+  // The incoming record may be older than the corrupt one, unless the leader wrote it after learning of the corruption.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
     return { response: held, promise, change: undefined };
   switch (call.kind) {

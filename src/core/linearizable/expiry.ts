@@ -1,10 +1,10 @@
 /**
- * Decides when a linearizable value expires. Locks are such values, so a wall clock jump must neither release a lock early nor keep
- * it alive.
+ * Decides when a linearizable value expires. Locks are built on expiring values, so a wall clock jump must neither release a lock
+ * early nor keep it alive.
  *
- * A record's lifetime is `expiresAt - writtenAt`. Both come from a single reading of one clock. Each replica measures in elapsed
- * time how long it has stored the record. The client sent its write before any replica stored it, so no replica overestimates the
- * value's age.
+ * A record's lifetime is `expiresAt - writtenAt`. Both timestamps come from a single reading of one clock. Each replica uses its
+ * monotonic clock to measure how long it has stored the record. The client sent its write before any replica stored it, so no
+ * replica overestimates the value's age.
  */
 
 import type { LinearizableRecord } from './linearizable-record.ts';
@@ -16,12 +16,12 @@ export interface ExpiryClock {
 }
 
 /**
- * A replica underestimates the age of a record that it received late, and it does not count its own downtime. To limit that delay
- * for long lifetimes, the wall clock may also expire a record that the replica has stored for this long.
+ * Once a replica has stored a record for this long, it also expires the record by the wall clock. This limits how late a long-lived
+ * value can expire, since a replica underestimates a record's age if it received the record late or was down for a while.
  */
 export const leaseMicrosMax = 3_600_000_000;
 
-/** Clocks that disagree by less than this leave the stored expiration time unchanged. */
+/** The stored expiration time is adjusted to the current clock only if that changes it by at least this much. */
 const toleranceMicros = 100_000;
 
 type Expiring = LinearizableRecord & { readonly expiresAt: number };
@@ -44,8 +44,8 @@ export function remainingMicros(
 }
 
 /**
- * Expresses the expiration time on the current wall clock. A write that keeps or extends the expiration time starts from the
- * result, so that the new record has the right lifetime after a clock step.
+ * Converts the expiration time to the current wall clock. A write that keeps or extends the expiration time builds on the returned
+ * record, so that the new record has the right lifetime even if the clock has jumped.
  */
 export function onCurrentClock(record: Expiring, nowMicros: number, remaining: number): LinearizableRecord {
   const expiresAt = nowMicros + remaining;

@@ -13,7 +13,7 @@ import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owne
 export type OwnersCall =
   /** Reads the key from a quorum. */
   | { readonly kind: 'read' }
-  /** Confirms that a quorum has not promised a higher ballot. */
+  /** Confirms that a quorum of acceptors has not promised a higher ballot. */
   | { readonly kind: 'confirm' }
   /** Fetches the key's version number from every acceptor. */
   | { readonly kind: 'compare' }
@@ -35,8 +35,8 @@ export interface ReportedCorruption {
 }
 
 /**
- * A leader's step. It resumes with the acceptors' states as soon as `hasEnough` is true. The states carry data only if the call
- * requested it. It resumes with `undefined` after a timeout, or if the leader's term has ended.
+ * One step of a leader's work. The generator resumes with the acceptors' states as soon as `hasEnough` is true, or with `undefined`
+ * if the call times out or the leader's term ends. The states include records only if the call requested them.
  */
 export type Asking<Result> = Generator<OwnersCall, Result, readonly ShownState[] | undefined>;
 
@@ -132,12 +132,12 @@ export function* writeRecord(
 }
 
 /**
- * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `written` if it had
- * to rewrite the key, which also proves that the ballot was still valid after the call began. Returns `undefined` if the outcome is
- * unknown.
+ * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `written` if the key
+ * had to be rewritten, which also proves that the ballot was still valid after the call began. Returns `undefined` if the outcome
+ * is unknown.
  *
- * The rewrite gets a version number from the current ballot. With its old number, it could still lose to a record from an
- * intermediate ballot.
+ * The rewritten record gets a version number from the current ballot. If it kept its old number, it could still be superseded by a
+ * record from an intermediate ballot.
  */
 export function* settle(
   lead: Leadership,

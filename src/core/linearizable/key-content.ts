@@ -1,5 +1,5 @@
 /**
- * The content of a linearizable key: either the value of a put, or the fields that updates have produced.
+ * The content of a linearizable key: either an opaque value written by a put, or a set of fields created by updates.
  *
  * The leader applies updates serially, so the CRDTs (core/crdt) never merge here and see only a single writer. Counters also accept
  * running totals, which are idempotent (running-totals.ts).
@@ -68,7 +68,7 @@ export type UpdatedContent =
       /** True if the number of members and fields increased. */
       readonly grows: boolean;
     }
-  /** The key holds the value of a put. */
+  /** The key holds an opaque value, which has no fields to update. */
   | { readonly kind: 'type-mismatch' }
   | { readonly kind: 'too-many-members' }
   /** The update contains only running totals that were already counted. */

@@ -12,15 +12,17 @@ import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
-/** A tombstone is collectable only in a later ballot, when acceptors reject all writes that preceded the deletion. */
+/**
+ * A tombstone can be collected only in a later ballot, because acceptors then reject any delayed write that preceded the deletion.
+ */
 export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
 }
 
 /**
- * Removes a tombstone once all acceptors hold it. If an acceptor lacks it, the leader rewrites it for a later ballot to collect.
- * `mayCollect` checks that the tombstone is old enough and that no membership change is in progress. It runs again just before the
- * removal, because a change may have started by then.
+ * Removes a tombstone once all acceptors hold it. If an acceptor lacks the tombstone, the leader rewrites it, and it is collected
+ * in a later ballot. `mayCollect` checks that the tombstone is old enough and that no membership change is in progress. The check
+ * is repeated just before the removal, because a membership change may have started by then.
  */
 export function* collectDeletion(
   lead: Leadership,
@@ -42,8 +44,8 @@ export function* collectDeletion(
 }
 
 /**
- * Rewrites the key if an acceptor lacks its newest record, or still holds a record that the other acceptors have removed. Acceptors
- * reject copies of such records, because they have since promised a higher ballot.
+ * Rewrites the key if an acceptor lacks its newest record, or still holds a record that the other acceptors have removed. Copying
+ * the record between acceptors wouldn't work, because they have since promised a higher ballot and would reject the copy.
  */
 export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
@@ -59,8 +61,8 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
 }
 
 /**
- * Rewrites the key unconditionally. This serves an acceptor that reported a corrupt record. It also serves an incoming acceptor,
- * which the leader doesn't query yet and which may have promised a higher ballot than the record's.
+ * Rewrites the key unconditionally. This is needed when an acceptor has reported a corrupt record. It is also needed for a new
+ * acceptor, which the leader doesn't query yet and which may have promised a higher ballot than the record's.
  */
 export function* rewriteRecord(
   lead: Leadership,
@@ -79,7 +81,7 @@ export function* rewriteRecord(
 export function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
-  // Read the floor after the key, because an acceptor may have removed tombstones up to this point.
+  // Read the floor after the key, because an acceptor may have removed tombstones, and raised its floor, in the meantime.
   const shown = yield { kind: 'read' };
   if (shown === undefined) return false;
   return (yield { kind: 'raise-floor', floor: floorOf(shown) }) !== undefined;

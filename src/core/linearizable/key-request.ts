@@ -23,13 +23,13 @@ export interface ChangedValue {
 export interface KeyRequest {
   readonly condition: Condition | undefined;
   /**
-   * Computes the new value from the current state, and is absent for a read. If it returns `undefined`, nothing is written, as if
-   * the condition were false. `stamp` and `nowMicros` belong to the new record.
+   * Computes the new value from the current state. Undefined for a read. If the function returns `undefined`, nothing is written,
+   * as if the condition were false. `stamp` and `nowMicros` are the new record's version number and timestamp.
    */
   readonly change:
     | ((state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
     | undefined;
-  /** Without a fingerprint, a retry is applied again. */
+  /** The fingerprint that identifies retries of this request. Without it, a retry is applied a second time. */
   readonly mark: RequestFingerprint | undefined;
   /** True if the client may have sent the request before. */
   readonly isRetry: boolean;
@@ -98,8 +98,8 @@ export function decideRequest(
 }
 
 /**
- * Returns the key's revision after the request that was applied at this version number. A request that kept the revision has none
- * of its own, so the key still has the older revision unless it has been written since.
+ * Returns the revision to report for the request that was applied at this version number. A request that changed only the
+ * expiration time didn't create a revision, so the key still has its older revision unless it has been written since.
  */
 export function revisionUnder(stamp: number, { revision }: LinearizableRecord): number {
   return Math.min(stamp, revision);

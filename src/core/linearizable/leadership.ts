@@ -12,7 +12,7 @@ import { roundOf, stampOf, stampsPerRound } from './stamp.ts';
 
 /** The leader's state for a key that is in use. */
 export interface LedKey {
-  /** The newest state, which the next write builds on even if it is in flight. Undefined until the key is read. */
+  /** The key's newest state, or undefined until it is read. The next write builds on this state even if it is uncommitted. */
   latest: LinearizableRecord | undefined;
   /** The highest version number known to be committed, or -1. That record includes the effects of all earlier records. */
   committed: number;
@@ -29,7 +29,7 @@ export interface LeadershipOptions {
   readonly requestsMax: number;
 }
 
-/** Version numbers reserved for requests that are already in progress when the ballot stops admitting new ones. */
+/** How many version numbers are reserved for requests in progress when the leader stops admitting new requests in this ballot. */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];
@@ -39,7 +39,7 @@ export class Leadership {
   /** The acceptors of this term. */
   readonly groups: OwnerGroups;
   readonly options: LeadershipOptions;
-  /** Dropped when empty, because a long-lived Map's discarded tables survive minor GCs (core/renewed-map.ts). */
+  /** The tracked keys. The Map is dropped when empty, to avoid the GC cost of a long-lived Map (see core/renewed-map.ts). */
   #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 
@@ -76,9 +76,9 @@ export class Leadership {
   }
 
   /**
-   * Acquires a key. `readOwn` reads the local store, including writes that are still queued for the disk. A local record from this
-   * ballot is always the newest one: only this leader writes in the ballot, and it passes each record to its own store before
-   * sending it.
+   * Acquires a reference to a key. `readOwn` reads the local store, including writes that are still queued for the disk. A local
+   * record from this ballot is always the newest one: only this leader writes in the ballot, and it passes each record to its own
+   * store before sending the record to the other acceptors.
    */
   use(name: string, readOwn: () => LinearizableRecord | undefined): LedKey {
     let key = this.#keys?.get(name);

@@ -22,7 +22,7 @@ const format = 5;
 const flagDeletion = 1;
 const flagExpiry = 2;
 const crcLength = 4;
-/** The format, version number, revision, flags and request count. */
+/** The combined length of the format, version number, revision, flags and request count. */
 const fixedLength = 1 + 8 + 8 + 1 + 1;
 
 /** `record` must not be the state of an absent key, which is never stored. */
@@ -54,8 +54,8 @@ export function mayGo(bytes: Uint8Array): boolean {
 }
 
 /**
- * Decodes a record. Its value and requests alias `bytes`. Omit `crc32` only for bytes that have just passed a checksum, such as
- * those from a store. Throws MalformedError.
+ * Decodes a record. The returned value and requests alias `bytes`. Omit `crc32` only if the bytes have just been verified against a
+ * checksum, as they are when read from a store. Throws MalformedError.
  */
 export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): LinearizableRecord {
   const reader = openRecord(bytes, crc32);

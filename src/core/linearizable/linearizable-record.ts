@@ -15,7 +15,7 @@ export interface LinearizableRecord {
   readonly revision: number;
   /** Microseconds since the Unix epoch, on the leader's clock. */
   readonly writtenAt: number;
-  /** On the same clock as `writtenAt`. Undefined if the value has no TTL. `expiry.ts` decides when the value actually expires. */
+  /** The expiration time on the same clock as `writtenAt`, or undefined if there is no TTL. See `expiry.ts` for how it is used. */
   readonly expiresAt: number | undefined;
   /** The most recently applied requests. See `applied-requests.ts`. */
   readonly requests: Uint8Array;
@@ -41,7 +41,7 @@ export function absentSince(floor: number): LinearizableRecord {
   };
 }
 
-/** Revisions appear as the dots of this one writer, so clients and tools use the same contexts for all keys. */
+/** Revisions are represented as dots of this single writer, so that clients and tools can use one context format for all keys. */
 export const linearizableWriter: Actor = { replica: revisionReplica, epoch: 1 };
 
 /** Returns `undefined` for a key that was never written. */

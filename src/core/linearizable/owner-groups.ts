@@ -20,7 +20,7 @@ export function isMajority(groups: OwnerGroups, has: (owner: number) => boolean)
 
 /**
  * Returns true if the acceptors that satisfy `has` intersect every majority, and so have seen every committed write. In an
- * even-sized group that takes one less than a majority, so a key survives one more corrupt record.
+ * even-sized group, half of the acceptors are enough, so a key can tolerate one more corrupt record than with majority reads.
  */
 export function meetsMajorities(groups: OwnerGroups, has: (owner: number) => boolean): boolean {
   return groups.every((group) => countIn(group, has) > group.length - quorumOf(group.length));
@@ -41,8 +41,8 @@ function isSame(group: readonly number[], other: readonly number[] = []): boolea
 }
 
 /**
- * Returns the quorums that a scan needs. Only voting stores are sure to have seen every committed write, so a node counts only
- * while it runs the store that the cluster map lists. `nodeOf` returns `undefined` for any other store.
+ * Returns the quorums that a scan needs. Only voting stores are sure to have seen every committed write, so a node counts toward a
+ * quorum only while it runs the store that the cluster map lists. `nodeOf` returns `undefined` for any other store.
  */
 export function scanQuorums(
   groups: OwnerGroups,

@@ -4,7 +4,7 @@ import type { KeyPartition } from '../cluster-map/voting-stores.ts';
 import type { Queued } from '../coordinator/write-outcome.ts';
 import type { Leader } from './partition-promise.ts';
 
-/** A key and its partition, which is the scope of a promise. */
+/** A key and its partition. Promises are made per partition. */
 export interface AskedKey extends KeyPartition {
   readonly recordKey: Uint8Array;
 }
@@ -36,14 +36,14 @@ export type OwnerReply =
       /** Undefined if there is no record, or if it was not requested. */
       readonly record: Uint8Array | undefined;
     }
-  /** See `OwnerAnswer`. `leader` is the holder of the ballot, if known. */
+  /** See `OwnerResponse`. `leader` is the holder of the ballot, if known. */
   | { readonly kind: 'refused'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */
   | { readonly kind: 'damaged'; readonly damage: number }
   /** The addressed store is gone, and a different store responded. */
   | { readonly kind: 'other-store' };
 
-/** A request to one store. A promise applies to all keys of the partition. */
+/** A request to one store. A promise request applies to the key's whole partition. */
 export interface AskedOwner {
   readonly key: AskedKey;
   readonly store: number;

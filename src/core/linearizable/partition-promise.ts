@@ -1,6 +1,6 @@
 /** An acceptor's promise to reject lower ballots for a whole partition. It is fsynced before the acceptor responds. */
 
-/** A leader is a process on a store, because a restarted process forgets its writes and a node may get a new disk. */
+/** Identifies a leader by both process and store, because a restarted process forgets its writes and a node may get a new disk. */
 export interface Leader {
   /** The store's replica ID. */
   readonly store: number;

@@ -2,8 +2,8 @@
  * Idempotent counter updates. A client sends the sum of everything it has added so far, and the counter adds only the part that it
  * hasn't counted yet. A late or duplicate message therefore has no effect, however much time has passed.
  *
- * The totals are stored next to the counter in a hidden register, whose last path element is empty and which counts as removed.
- * Earlier releases drop this register when they next update the key. Clients are then rejected and start over.
+ * The totals are stored next to the counter in a hidden register, which has an empty last path element and is marked as removed.
+ * Earlier releases drop this register when they next update the key. The clients' updates then fail, and they must register again.
  *
  * Each client has a 24-byte row: u64 writer, u64 sequence, i64 total. The most recently used row is last. This format must not
  * change.
@@ -26,9 +26,9 @@ export interface TotalChange {
   /** The counter's path. */
   readonly path: Path;
   readonly type: 'runningTotal';
-  /** The version number of the update that created the client's row. 0 registers a new client and adds nothing. */
+  /** The client's writer ID: the version number of the update that created its row. 0 registers a new client and adds nothing. */
   readonly writer: number;
-  /** The client's sequence number. A higher number replaces the stored total. */
+  /** The client's sequence number. The stored total is replaced only if this number is higher than the stored one. */
   readonly sequence: number;
   readonly total: bigint;
 }
@@ -69,7 +69,7 @@ export function countTotal(fields: Fields, asked: TotalChange, write: Write, sta
   return counted(fields, asked, write, { place, rows: kept, amount: total - before });
 }
 
-/** Returns true for the hidden register of totals, which is kept even though it counts as removed. */
+/** Returns true for the hidden register of totals, which is kept even though it is marked as removed. */
 export function isTotals(field: Field): boolean {
   return field.type === 'assign' && !exists(field) && field.path.at(-1)?.length === 0;
 }

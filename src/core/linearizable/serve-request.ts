@@ -66,7 +66,9 @@ export function* serveRequest(
   }
 }
 
-/** Expires a value with a tombstone that has its own revision. The tombstone is replicated only when a client needs to see it. */
+/**
+ * Replaces an expired value with a tombstone that has a new revision. The tombstone is replicated only when a client must see it.
+ */
 function deleteExpired(
   lead: Leadership,
   key: LedKey,
@@ -116,15 +118,15 @@ function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest): Askin
 }
 
 /**
- * Applies the waiting requests in order on top of `record`, and returns the final record. Requests that change nothing stay in the
- * queue, and each finds out why when it runs on its own.
+ * Applies the waiting requests in order on top of `record`, and returns the final record. A request that wouldn't change the key
+ * stays in the queue and is later executed individually to determine its result.
  */
 function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRules): LinearizableRecord {
   if (key.waiting.length === 0) return record;
   let latest = record;
   const made = new Map<WaitingRequest, LinearizableRecord>();
   for (const waiting of key.waiting) {
-    // A record can't remember any more request IDs.
+    // Limit the batch to the number of request IDs that one record can remember.
     if (made.size + 1 >= rules.requestsMax) break;
     const decision = decideRequest(latest, waiting.request, rules);
     if (decision.kind !== 'write') continue;

@@ -10,7 +10,7 @@ import { assert } from '../assert.ts';
 
 export const stampsPerRound: number = 2 ** 26;
 
-/** Contexts have room for 52-bit version numbers. */
+/** The highest ballot. It keeps version numbers within the 52 bits that a context can hold. */
 export const roundMax: number = 2 ** 26 - 1;
 
 export function stampOf(round: number, counter: number): number {

@@ -1,16 +1,16 @@
 /**
- * Joins the pages that several replicas return for one range. Each page lists records in key order until it is full. Nothing past
- * the end of the shortest page is complete, because that replica may hold more records.
+ * Joins the pages that several replicas return for one range. Each page lists records in key order until it is full. The result
+ * stops at the page that ends earliest, because that page's replica may hold further records that it hasn't listed.
  *
  * Invariants (test/property/joined-pages.test.ts): up to `through`, every listed key appears exactly once and in order, and no
- * other key appears. A page that reached the end of the range sets no bound.
+ * other key appears. A page that reached the end of the range doesn't limit the result.
  */
 
 import { compareBytes } from '../bytes.ts';
 
 export interface ListedRecord {
   readonly key: Uint8Array;
-  /** Equal records have equal digests. Undefined for a corrupt record, which never equals another. */
+  /** Equal records have equal digests. Undefined for a corrupt record, which is never considered equal to another record. */
   readonly digest: string | undefined;
   /** True if a read from this replica would currently find a value. */
   readonly isLive: boolean;

@@ -9,7 +9,10 @@ import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../l
 
 /** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {
-  /** The key group, or empty for ungrouped keys. Undefined is like empty, but without bounds it selects all keys. */
+  /**
+   * The key group, or empty for ungrouped keys. If undefined, an unbounded range selects all keys and a bounded one only ungrouped
+   * keys.
+   */
   readonly group?: Uint8Array | undefined;
   readonly prefix: Uint8Array;
   /** Inclusive. */
@@ -50,7 +53,7 @@ export function isWithinKeyGroup({ from }: RecordRange): boolean {
   return placingPart(from) !== from;
 }
 
-/** Returns the progress, from 0 to 1, at the start of this partition. A key group is in one partition, so it stays at 0. */
+/** Returns a scan's progress, from 0 to 1, at the start of this partition. A scan within one key group always reports 0. */
 export function fractionDone(range: RecordRange, partition: PartitionId, partitions: number): number {
   return isWithinKeyGroup(range) ? 0 : partition / partitions;
 }
@@ -124,7 +127,7 @@ export function endOfGroup(recordKey: Uint8Array): Uint8Array {
   return joined(placingPart(recordKey), beyondKeys);
 }
 
-/** Returns the first key of each group, and where to resume. `keys` ascend up to `through`, or to the end of the range. */
+/** Returns the first key of each group, and the key to resume after. `keys` must be sorted and complete up to `through`. */
 export function firstOfGroups<Found extends { readonly recordKey: Uint8Array }>(
   keys: readonly Found[],
   through: Uint8Array | undefined,
@@ -136,7 +139,7 @@ export function firstOfGroups<Found extends { readonly recordKey: Uint8Array }>(
     if (last === undefined || !equalBytes(last, group)) found.push(key);
     last = group;
   }
-  // Don't skip a group that has shown only tombstones so far, because its next key may have a value.
+  // Don't skip the rest of a group if only tombstones have been found in it so far, because a later key may have a value.
   const isFound = last !== undefined && through !== undefined && equalBytes(last, placingPart(through));
   return { found, through: isFound && through !== undefined ? endOfGroup(through) : through };
 }

@@ -7,12 +7,12 @@ import { isLinearizableRecord } from '../linearizable/linearizable-record-codec.
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 
-/** Returns true if a read would find a value. The bytes must have passed a checksum. Throws MalformedError. */
+/** Returns true if a read would find a value. The caller must have verified the checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
   if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;
-  // Ignore a tombstone's timestamp, because this clock may be behind that of the node that wrote it.
+  // Ignore a tombstone's timestamp, because the local clock may be behind the clock of the node that wrote the tombstone.
   if (death.ttlMicros === 0 || death.deadSinceMicros <= nowMicros) return false;
   return hasLiveValue(decodeRecord(bytes), nowMicros);
 }

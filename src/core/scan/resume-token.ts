@@ -19,7 +19,7 @@ export interface ScanPosition {
   readonly after: Uint8Array | undefined;
 }
 
-/** A position, and the totals returned up to that position. */
+/** A position, and the number of rows and bytes returned up to that position. */
 export interface ScanState {
   readonly position: ScanPosition;
   readonly rows: number;

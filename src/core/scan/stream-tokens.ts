@@ -46,7 +46,7 @@ export class StreamTokens<Place> {
     this.#crc32 = crc32;
   }
 
-  /** Returns the scope for `encode` and `decode`. Two requests must have the same `target` exactly if one may resume the other. */
+  /** Returns the scope for `encode` and `decode`. Two requests must have the same `target` if and only if they may share tokens. */
   scopeOf(target: Uint8Array): Uint8Array {
     const bound = new Uint8Array(this.#clusterId.length + 1 + target.length);
     bound.set(this.#clusterId);
@@ -66,7 +66,7 @@ export class StreamTokens<Place> {
     return writer.bytes;
   }
 
-  /** Throws OperationError, which names the request's `field`. */
+  /** Throws an OperationError that names the request's `field` if the token is invalid. */
   decode(token: Uint8Array, scope: Uint8Array, field: string): Place {
     const { format, bytesMax, read, otherwise } = this.#form;
     const reject = (problem: string): Error =>

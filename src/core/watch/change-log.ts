@@ -9,7 +9,7 @@
 import { assert } from '../assert.ts';
 import { type PartitionId, partitionId } from '../identity.ts';
 
-/** The unit of eviction. */
+/** A chunk of the log. When the log is full, the oldest segment is evicted as a whole. */
 interface Segment {
   /** The position of its first change. */
   readonly first: number;
@@ -31,7 +31,7 @@ const segmentBytesMax = 1024 * 1024;
 export type ShowChange = (partition: PartitionId, recordKey: Uint8Array, position: number) => void;
 
 export class ChangeLog {
-  /** Unique among this store's logs. Later logs have greater names. */
+  /** A number that identifies the log within this store. Newer logs have higher numbers. */
   readonly name: number;
   readonly #segmentBytes: number;
   readonly #segmentsMax: number;

@@ -1,8 +1,8 @@
 /**
  * The results of anti-entropy exchanges that watches rely on. A successful exchange establishes two facts:
  *
- * - This node has everything that the peer held at the start, so a reader of the local log has seen all of it by `endedAt`.
- * - The peer has every change that was in the local log at the start.
+ * - This node has all the data that the peer held when the exchange began. A reader of the local log has seen it all by `endedAt`.
+ * - The peer has every change that was in the local log when the exchange began.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -11,13 +11,13 @@ import type { LogPlace } from './resume-point.ts';
 /** A successful exchange under one cluster map. `heldTo` and `endedAt` are positions in the local log. */
 export interface ComparedReplica {
   readonly node: NodeId;
-  /** The wall clock time before the first request. Undefined if this node did not receive everything that the peer held. */
+  /** The wall clock time at which the exchange began. Undefined if this node did not receive everything that the peer held. */
   readonly begunAtMicros: number | undefined;
-  /** All changes up to this position were on the local disk before the first request. Undefined if unknown. */
+  /** The position up to which all changes were on the local disk when the exchange began. Undefined if unknown. */
   readonly heldTo: number | undefined;
   /** The end of the log when the exchange finished. */
   readonly endedAt: number;
-  /** The last log position on the peer's disk before the first hash was read. Undefined if the peer kept no log. */
+  /** The position up to which the peer's log was on its disk before the first hash was read. Undefined if the peer had no log. */
   readonly place: Pick<LogPlace, 'log' | 'position'> | undefined;
 }
 
@@ -40,7 +40,7 @@ export class ComparedReplicas {
     return this.#ended.get(node)?.some(({ heldTo = -1 }) => heldTo >= position) === true;
   }
 
-  /** Returns each node's log position, where known, up to which a reader at local `position` has seen everything. */
+  /** For each node, returns the position in its log up to which a reader at the local `position` has seen all changes, if known. */
   placesAt(nodes: Iterable<NodeId>, position: number): readonly LogPlace[] {
     const places: LogPlace[] = [];
     for (const node of nodes) {
@@ -52,7 +52,9 @@ export class ComparedReplicas {
     return places;
   }
 
-  /** Returns the time (Unix microseconds), if known, up to which a reader at `position` has all of these nodes' data. */
+  /**
+   * Returns a time (Unix microseconds) such that a reader at `position` has seen all the data that these nodes held then, if known.
+   */
   knownUntil(nodes: Iterable<NodeId>, position: number): number | undefined {
     let until: number | undefined;
     for (const node of nodes) {

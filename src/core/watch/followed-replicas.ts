@@ -1,7 +1,8 @@
 /**
- * Chooses the nodes that a watch follows. It follows one replica per partition. That replica eventually receives every write, and a
- * write to N replicas produces one event. The followed nodes form a list, and each partition is followed on the first of its
- * replicas in that list. The list alone therefore determines the assignment, on any node with the same cluster map.
+ * Chooses the nodes that a watch follows. A watch follows one replica per partition, because that replica eventually receives every
+ * write, and a write to N replicas then produces only one event. The followed nodes form a list, and each partition is assigned to
+ * the first of its replicas in that list. Any node with the same cluster map can therefore derive the assignment from the list
+ * alone.
  */
 
 import type { Crc32 } from '../binary.ts';
@@ -10,8 +11,9 @@ import type { NodeId, PartitionId } from '../identity.ts';
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
- * Greedily builds a short list: a partition adds its first live replica only if none of its replicas is listed yet. `self` comes
- * first if it is a replica, because it needs no network hop. Returns `undefined` if some partition has no live replica.
+ * Builds a short list greedily: a partition's first live replica is added only if none of its replicas is listed yet. `self` comes
+ * first if it is a replica, because reading from it needs no network hop. Returns `undefined` if some partition has no live
+ * replica.
  */
 export function chooseReplicas(
   partitions: readonly PartitionId[],
@@ -61,8 +63,8 @@ export function planSum(plan: Uint16Array, crc32: Crc32): number {
 }
 
 /**
- * Returns how many other replicas must hold a replica's data for every QUORUM read to see it. A quorum omits `copies - quorum`
- * replicas, so the data must be on one more than that.
+ * Returns how many other replicas must also hold a replica's data for every QUORUM read to see it. A read can skip up to `copies -
+ * quorum` replicas, so the data must be on that many replicas in addition to the original one.
  */
 export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;

@@ -1,10 +1,12 @@
 /**
  * Fails a watch over to other replicas without a gap. `test/model/watch` checks these rules with random schedules.
  *
- * Anti-entropy gives the followed replica a peer's log position from before the exchange, along with everything that the peer held
- * by then. A watch that has read past the end of the exchange can therefore continue in the peer's log from that position.
- * Duplicates are marked as replayed. So is every change until the logs show that the new replicas hold everything that was sent
- * from the old one, because until then a state may be older than one that the client has seen.
+ * In an anti-entropy exchange, the followed replica learns the peer's log position from before the exchange, and receives
+ * everything that the peer held at that position. A watch that has read past the end of the exchange can therefore continue from
+ * that position in the peer's log.
+ *
+ * After a failover, changes are marked as replayed until the logs show that the new replicas hold everything that the old replica
+ * sent. Until then, a change may be a duplicate, or may be older than a state that the client has already seen.
  */
 
 import type { NodeId, PartitionId } from '../identity.ts';
@@ -17,7 +19,7 @@ export interface WatchedReplicas {
   readonly self: NodeId;
 }
 
-/** Returns the replicas and positions to follow: `point` itself if nothing changes, or `undefined` if there is a gap. */
+/** Returns the replicas and positions to follow. Returns `point` itself if they are unchanged, or `undefined` if there is a gap. */
 export function moveWatch(
   point: ResumePoint,
   { partitions, replicasOf, self }: WatchedReplicas,
@@ -32,7 +34,7 @@ export function moveWatch(
   );
   if (plan === undefined) return undefined;
   const others = new Map(point.others.map((place) => [place.node, place]));
-  // What other replicas report about a dropped replica doesn't cover the partitions that were followed on it.
+  // Never fail over to a dropped replica. The position that others report for it doesn't cover the partitions that it served.
   const isLeft = ({ node }: LogPlace): boolean => left.some((place) => place.node === node);
   const next = new Map<NodeId, FollowedPlace>();
   for (const place of point.places) if (!left.includes(place)) next.set(place.node, place);
@@ -64,7 +66,7 @@ function aheadOf(
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
   const told = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
-  // A replica that is followed again still holds everything that it sent.
+  // Omit replicas that the watch follows again, because they still hold everything that they sent.
   return laterPlaces(before, told).filter(({ node }) => !next.has(node));
 }
 
@@ -74,8 +76,9 @@ export interface ReportedPlaces {
 }
 
 /**
- * Returns the position at which the watch could continue on each other replica. Every followed replica that shares a partition with
- * it must report a position, and the earliest wins. `sharing` maps each node to the list indexes of those followed replicas.
+ * Returns the position at which the watch could continue on each of the other replicas. A replica has such a position only if every
+ * followed replica that shares a partition with it has reported one, and the earliest report is used. `sharing` maps each node to
+ * the list indexes of those followed replicas.
  */
 export function placesOfOthers(
   followed: readonly ReportedPlaces[],
@@ -98,8 +101,8 @@ export function placesOfOthers(
 }
 
 /**
- * Returns the later position for each node. What a client has seen stays seen, so a known position is kept even if no replica has
- * reported it since the watch resumed.
+ * Merges two lists of positions, keeping the later position for each node. A known position remains valid even if no replica has
+ * reported it since the watch resumed, because the client has already seen those changes.
  */
 export function laterPlaces(known: readonly LogPlace[], told: readonly LogPlace[]): readonly LogPlace[] {
   const later = new Map(known.map((place) => [place.node, place]));

@@ -20,7 +20,7 @@ import type { StreamTokens, TokenForm } from '../scan/stream-tokens.ts';
 /** A position in one replica's change log. */
 export interface LogPlace {
   readonly node: NodeId;
-  /** The log's name. A store's later logs have greater names. */
+  /** The number that identifies the log. A store's newer logs have higher numbers. */
   readonly log: number;
   readonly position: number;
 }
@@ -37,11 +37,13 @@ export interface ResumePoint {
   readonly plan: number;
   /** The map version. `others` is valid only under this map. */
   readonly map: number;
-  /** In list order (see followed-replicas.ts). If empty, the watch must restart. */
+  /** The position on each followed replica, in list order (see followed-replicas.ts). If empty, the watch must restart. */
   readonly places: readonly FollowedPlace[];
   /** Positions on other replicas of the same partitions, up to which the client has seen everything. */
   readonly others: readonly LogPlace[];
-  /** Previously followed replicas, and how far the client may have read them. The current replicas may not have caught up yet. */
+  /**
+   * Previously followed replicas that may be ahead of the current ones, each with the furthest position the client may have seen.
+   */
   readonly ahead: readonly LogPlace[];
 }
 

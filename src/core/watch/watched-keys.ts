@@ -17,8 +17,8 @@ export interface ChangeWait {
 }
 
 /**
- * The readers that are waiting for a change. Single-key waits cost one lookup per change, however many there are. Each range wait
- * is checked against every change, so there must not be many.
+ * The readers that are waiting for a change. All single-key waits together cost one lookup per change. Range waits are checked
+ * individually against every change, so their number must stay small.
  */
 export class ChangeWaits {
   readonly #byKey = new Map<string, Set<ChangeWait>>();
