@@ -1,6 +1,6 @@
 /**
- * Turns the options of `kindred access` into complete identities and quotas. The API replaces them as a whole, so settings that the
- * command line doesn't mention are copied from the current ones.
+ * Turns the options of `kindred access` into complete identities and quotas. The API replaces an identity or a quota as a whole, so
+ * any setting that the command line omits is copied from the current state.
  */
 
 import type { BucketQuota, Identity, Quota } from '../gen/kindred/v1/access.ts';
@@ -12,7 +12,7 @@ export interface QuotaOptions {
   readonly storedBytes?: number;
 }
 
-/** An empty list keeps the current one. */
+/** An empty list leaves the current roles or certificates unchanged. */
 export interface IdentityOptions extends QuotaOptions {
   readonly role: readonly string[];
   readonly certificate: readonly string[];
@@ -20,7 +20,7 @@ export interface IdentityOptions extends QuotaOptions {
   readonly clearCertificates?: boolean;
 }
 
-/** Without any option, the identity loses all its settings. Existing scripts revoke access that way. */
+/** Applies the options to an identity. With no options, clears all its settings, which is how existing scripts revoke access. */
 export function updatedIdentity(
   name: string,
   current: Identity | undefined,
@@ -38,7 +38,7 @@ export function updatedIdentity(
   };
 }
 
-/** Without any option, the bucket loses all its limits. */
+/** Applies the options to a bucket's quota. With no options, removes all its limits. */
 export function updatedBucketQuota(
   bucket: string,
   current: BucketQuota | undefined,

@@ -110,7 +110,7 @@ function readAuthority(folder: string): KeyPair {
 function hostsOf({ certificate }: PairPaths): readonly string[] {
   const names = new X509Certificate(readFileSync(certificate)).subjectAltName ?? '';
   return [...names.matchAll(/(?:DNS|IP Address):([^,\s]+)/g)].map(([, host]) =>
-    // Node writes all eight groups of an IPv6 address.
+    // Node.js prints all eight groups of an IPv6 address, so convert it to the short form.
     isIPv6(host as string) ? new URL(`http://[${host}]`).hostname.slice(1, -1) : (host as string),
   );
 }

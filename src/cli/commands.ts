@@ -11,7 +11,10 @@ const replicas = async (): Promise<AddCommands> =>
 const buckets = async (): Promise<AddCommands> => (await import('./commands/bucket.ts')).addBucketCommands;
 const writes = async (): Promise<AddCommands> => (await import('./commands/write.ts')).addWriteCommands;
 
-/** The loader of each command, in `--help` order. A run loads only its own command, because loading all takes most of a second. */
+/**
+ * The loader of each command, in `--help` order. Only the requested command is loaded, because loading all of them takes almost a
+ * second.
+ */
 const commands = {
   server: async () => (await import('./commands/server.ts')).addServerCommand,
   dev: async () => (await import('./commands/dev.ts')).addDevCommand,
@@ -79,7 +82,7 @@ function shortened(error: string): string {
   return error.replace(/'([^']{60})[^']+'/, "'$1...'");
 }
 
-/** `keys cart-*` and `ls carts/` are habits from other stores. */
+/** Returns advice for extra arguments. Users of other stores often type `keys cart-*` or `ls carts/`. */
 function patternAdvice(command: Command, error: string): string {
   if (!error.startsWith('error: too many arguments')) return '';
   if (command.name() === 'scan' || command.name() === 'count')

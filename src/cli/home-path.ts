@@ -1,4 +1,4 @@
-/** Expands a leading `~`. A shell does that only at the start of a word, so not in files, variables or `--data=~/x`. */
+/** Expands a leading `~`. A shell expands it only at the start of a word, and not in files, variables or `--data=~/x`. */
 
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';

@@ -23,7 +23,7 @@ export function watchOutput(): (exitCode: number) => void {
   return (code) => {
     exitCode = code;
     // Exit explicitly, because native handles may still be open after a failed start. The callback runs once all output is flushed.
-    // A failed write emits `error` only after that, so wait for one more event-loop iteration.
+    // A failed write emits `error` after the callback, so wait for one more event-loop iteration.
     process.stdout.write('', () => setImmediate(() => process.exit(code)));
   };
 }

@@ -14,7 +14,7 @@ export interface CommandContext {
   exit(code: number): void;
 }
 
-/** One run of a client command. The command sets the optional fields as it proceeds, for the report of a failure. */
+/** One run of a client command. The command sets the optional fields as it proceeds, so that a failure report can use them. */
 export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   readonly client: ClusterClient;
   readonly flags: Flags;
@@ -38,7 +38,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
     this.progress = new ProgressLine(terminal, flags.json);
   }
 
-  /** Prints the result as one line of JSON with `--json`. Otherwise prints `text`, or calls it if it is a function that prints. */
+  /** With `--json`, prints the result as one line of JSON. Otherwise prints `text`, or calls it if it is a function. */
   print(json: object, text: string | (() => void)): void {
     this.progress.clear();
     if (this.flags.json === true) this.terminal.out(`${JSON.stringify(json)}\n`);
@@ -87,8 +87,8 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
 }
 
 /**
- * Turns `command` into a commander action. The command receives the positional arguments, and returns its exit code or nothing for
- * success. CallFailure and UsageError are reported as text or JSON. Any other error is a bug and is thrown.
+ * Turns `command` into a commander action. The command receives the positional arguments and returns its exit code, or nothing on
+ * success. CallFailure and UsageError are reported as text or JSON. Any other error is a bug and is rethrown.
  */
 export function clientAction<Flags extends ConnectionFlags, Args extends unknown[]>(
   context: CommandContext,

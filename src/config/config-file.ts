@@ -98,7 +98,7 @@ function errorText({ code, message }: YAMLParseError): string {
   return message.split(':\n')[0] ?? message;
 }
 
-/** Looks for tabs and invisible characters, for which the parser reports only confusing follow-on errors. */
+/** Looks for tabs and invisible characters, which the parser reports only through confusing follow-on errors. */
 export function invisibleCause(name: string, text: string): string | undefined {
   for (const [index, line] of text.split('\n').entries()) {
     const at = `${name}:${index + 1}`;

@@ -7,7 +7,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Settings } from './schema.ts';
 
-/** The complete configuration of one node. It lists only the sections that `parseConfig` has to complete, and inherits the rest. */
+/** The complete configuration of one node. This type overrides the sections that `parseConfig` fills in, and inherits the rest. */
 export type Config = Override<
   Settings,
   {
@@ -23,8 +23,8 @@ export type Config = Override<
     storage: WithDefaults<Settings['storage'], 'path'>;
     log: WithDefaults<Settings['log'], 'format'>;
     /**
-     * The cluster that the file describes, if the file sets `join` and also lists this node. Only a founding member uses it, and only
-     * until the cluster first changes.
+     * The cluster that the file describes, if the file sets `join` and also lists this node. Only founding members use this field,
+     * and only until the first change to the cluster.
      */
     founding?: Pick<Config, 'cluster' | 'members' | 'buckets' | 'gossip'>;
   }

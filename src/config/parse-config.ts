@@ -73,7 +73,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   };
 }
 
-/** Returns undefined if the file doesn't list the node or would be invalid without `join`. */
+/** Returns `Config.founding`, or undefined if the file doesn't list the node or would be invalid without `join`. */
 function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Config['founding'] {
   if (!raw.members.some(({ id }) => id === node)) return undefined;
   const problems: Problem[] = [];
@@ -183,7 +183,7 @@ function assign(input: Record<string, unknown>, path: string, value: unknown): v
   let at = input;
   for (const part of parts.slice(0, -1)) {
     const next = at[part];
-    // Keep a scalar that is in place of a section, so that the schema reports it.
+    // If a scalar appears where a section is expected, leave it in place so that the schema reports the error.
     if (next !== undefined && next !== null && typeof next !== 'object') return;
     at[part] = next ?? {};
     at = at[part] as Record<string, unknown>;

@@ -63,7 +63,7 @@ export function camelCased(raw: RawConfig): Settings {
   return withCamelCaseNames(settings, raw) as Settings;
 }
 
-/** Follows the schema instead of the value, so that the result has every field, and always in the same order. */
+/** Walks the schema instead of the value, so that the result always has every field, in the same order. */
 function withCamelCaseNames(type: z.core.$ZodType, value: unknown): unknown {
   const inner = unwrap(type);
   if (inner instanceof z.ZodArray && Array.isArray(value))

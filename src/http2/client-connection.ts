@@ -37,7 +37,9 @@ export class ClientConnection extends Connection {
     this.socket.destroy();
   }
 
-  /** If the server has accepted the stream, it finishes the stream before closing the connection. */
+  /**
+   * If the server has accepted the stream, it will finish the stream before it closes the connection. Otherwise, the stream fails.
+   */
   protected override goneAway(lastStreamId: number, code: number): void {
     if (code === errorCodes.none && lastStreamId >= streamId) return;
     this.fault ??= `the peer closed the connection with HTTP/2 code ${code}`;
@@ -45,7 +47,7 @@ export class ClientConnection extends Connection {
   }
 
   protected override headerBlock(block: HeaderBlockHead, bytes: Buffer, start: number, end: number): void {
-    // Decode even if the stream is closed, because later blocks may refer to this one.
+    // Decode even if the stream is closed, because later blocks may refer to table entries that this block adds.
     const fields = this.decoder.decode(bytes, start, end);
     const stream = this.streamOf(block.streamId);
     if (stream === undefined) return;

@@ -25,7 +25,8 @@ export function endWhenOld(
 ): Timer {
   return timers.after(ageMs * (0.9 + 0.2 * random.fraction()), () => {
     connection.shutdown();
-    // Most streams finish in the first half of the grace period. The rest get the second half to send their last responses.
+    // Most streams finish in the first half of the grace period. The remaining streams use the second half to send their last
+    // responses.
     timers.after(ageGraceMs / 2, () => connection.endStreams());
     timers.after(ageGraceMs, () => connection.destroy());
   });

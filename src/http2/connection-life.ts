@@ -60,7 +60,7 @@ export class ConnectionLife {
     this.#activeMs = nowMs;
   }
 
-  /** Records that no streams are open. A running timer is reused, to avoid creating one per call. */
+  /** Records that no streams are open. A running idle timer is reused, to avoid creating a timer for every call. */
   idle(): void {
     this.#idleSinceMs = this.#activeMs;
     if (this.#isStopped || this.#idleTimer !== undefined) return;

@@ -1,10 +1,11 @@
 /**
- * The parts of an HTTP/2 connection (RFC 9113) that clients and servers share. It runs directly on a socket, because node:http2
- * uses 30 us of CPU per unary call, which is most of the cost of a small read (ADR 21). Server push and priorities are omitted,
- * because gRPC uses neither.
+ * The parts of an HTTP/2 connection (RFC 9113) that clients and servers share. The connection runs directly on a socket, because
+ * node:http2 uses 30 us of CPU per unary call, which is most of the cost of a small read (ADR 21). Server push and priorities are
+ * omitted, because gRPC uses neither.
  *
- * Everything that the peer can grow is bounded: header blocks (`header-block.ts`), open streams, buffered output (`output.ts`),
- * unread input (`receive-window.ts`) and control frames (`flood-guard.ts`). Numbers in comments refer to sections of the RFC.
+ * Every resource that the peer can consume is bounded: header blocks (`header-block.ts`), open streams, buffered output
+ * (`output.ts`), unread input (`receive-window.ts`) and control frames (`flood-guard.ts`). Numbers in comments refer to sections of
+ * the RFC.
  */
 
 import type { Socket } from 'node:net';
@@ -327,7 +328,7 @@ export abstract class Connection implements StreamHost, Session {
     const asked = readSettings(bytes, start, end);
     if (asked.headerTableBytes !== undefined) this.output.limitHeaderTable(asked.headerTableBytes);
     if (asked.frameBytesMax !== undefined) this.output.frameBytesMax = asked.frameBytesMax;
-    // 6.5.3: the peer applies its new windows only after it reads the acknowledgment, so no DATA may precede it.
+    // 6.5.3: the peer applies its new windows only after it reads the acknowledgment, so send that before any DATA that needs them.
     this.output.settingsAck();
     if (asked.initialWindow !== undefined) this.#resizeWindows(asked.initialWindow);
   }

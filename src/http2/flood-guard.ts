@@ -4,15 +4,17 @@ import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import { ConnectionError, errorCodes } from './frame.ts';
 
 /**
- * The rate and burst limit for stream resets, against Rapid Reset attacks (CVE-2023-44487). Legitimate clients also cancel calls,
- * at their deadlines or because another node responded first. A call that is reset in the tick in which it arrived causes no work.
+ * The rate and burst limit for stream resets, which protects against Rapid Reset attacks (CVE-2023-44487). The limit is high
+ * because legitimate clients also cancel calls, at their deadlines or when another node responds first. A call that is reset in the
+ * same tick in which it arrived causes no work.
  */
 const resetsPerSecond = 5_000;
 /** The rate and burst limit for frames that carry no request data. */
 const idleFramesPerSecond = 10_000;
 /**
- * The number of free control frames per DATA frame, in either direction. Busy clients legitimately send more of them: grpc-go
- * measures the round trip with a PING after DATA, and the gRPC C core sends a WINDOW_UPDATE with every write.
+ * The number of control frames that each sent or received DATA frame exempts from the limit. Busy clients legitimately send many
+ * control frames: grpc-go measures the round trip with a PING after DATA, and the gRPC C core sends a WINDOW_UPDATE with every
+ * write.
  */
 const idleFramesPerData = 4;
 

@@ -10,7 +10,7 @@ import {
   withoutPadding,
 } from './frame.ts';
 
-/** Limits on one encoded block, against CONTINUATION floods (CVE-2024-27316). */
+/** Limits on one encoded block, which protect against CONTINUATION floods (CVE-2024-27316). */
 const blockBytesMax = 64 * 1024;
 const blockFramesMax = 64;
 

@@ -17,10 +17,11 @@ const codeBits: readonly number[] = [
 ];
 
 /**
- * Transitions by tree node and nibble. An entry is the next node, with any decoded symbol plus one in bits 9 and up, or -1 for EOS.
+ * The state transitions, indexed by tree node and nibble. The low 9 bits of an entry are the next node. If the nibble completes a
+ * symbol, the higher bits hold that symbol plus one. The entry is -1 for EOS.
  */
 const steps = new Int32Array(256 * 16);
-/** The nodes at which a string may end, where the leftover bits are a prefix of EOS of at most seven bits. */
+/** Marks the nodes at which a string may end. There, the leftover bits are a prefix of EOS that is at most seven bits long. */
 const mayEnd = new Uint8Array(256);
 
 build();

@@ -72,7 +72,7 @@ export const staticTable: readonly HeaderField[] = [
 
 /** The default SETTINGS_HEADER_TABLE_SIZE, which this implementation never overrides. */
 export const tableBytesMax = 4096;
-/** Each field counts as at least 32 bytes. This value must be a power of two. */
+/** The maximum number of entries, given that each field counts as at least 32 bytes. It must be a power of two. */
 const entriesMax = tableBytesMax / 32;
 
 export class DynamicTable {

@@ -24,7 +24,8 @@ const blocksMax = 64;
 export class HeadReader {
   readonly #decoder: HpackDecoder;
   /**
-   * Parsed headers, keyed by their block as Latin-1. Cleared when the dynamic table changes, because that changes what blocks mean.
+   * Parsed headers, keyed by their encoded block as Latin-1. The cache is cleared when the dynamic table changes, because the same
+   * block may then decode differently.
    */
   readonly #known = new Map<string, RequestHead>();
   #generation = 0;

@@ -29,15 +29,15 @@ export interface StreamHost {
   /** Reserves extra receive window for a high-latency client. Returns 0 if none is available. */
   widening(): number;
   /**
-   * Resets the stream with a stream error (5.4.2), and counts the reset. Otherwise a client could start unlimited calls, because a
-   * reset frees the stream's slot while its call keeps running (CVE-2025-8671).
+   * Resets the stream with a stream error (5.4.2), and counts the reset toward the flood limit. Otherwise, a client could start
+   * unlimited calls, because a reset frees the stream's slot while its call keeps running (CVE-2025-8671).
    */
   streamError(stream: Http2Stream, code: number): void;
   /** Removes a closed stream and frees its slot. */
   forget(stream: Http2Stream): void;
 }
 
-/** The minimum that counts as progress, so that a client can't pin a response in memory by reading one byte at a time. */
+/** How many bytes count as progress. The minimum keeps a client from pinning a response in memory by reading one byte at a time. */
 const movedBytes = 16 * 1024;
 
 interface Piece {
@@ -80,7 +80,8 @@ export class Http2Stream implements SendingStream {
   // ---- sending ----
 
   /**
-   * Sends a complete response, adding the gRPC message prefix. Returns false and sends nothing unless all of it can go immediately.
+   * Sends a complete response, adding the gRPC message prefix. If the whole response can't be sent immediately, sends nothing and
+   * returns false.
    */
   response(heading: HeaderBlock, message: Uint8Array, trailers: HeaderBlock): boolean {
     const { output } = this.#host;

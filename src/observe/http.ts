@@ -22,7 +22,10 @@ export interface HttpDependencies {
   readonly gate?: HttpGate | undefined;
 }
 
-/** If `problem` is set, the connection may use only the health endpoints, and `report` is called when it requests `/metrics`. */
+/**
+ * Checks new connections. If `problem` is set, the connection may use only the health endpoints, and `report` is called if it
+ * requests `/metrics`.
+ */
 export interface HttpGate {
   admit(
     socket: Socket,
@@ -91,7 +94,7 @@ export async function startHttp(
       new Promise((resolve, reject) => {
         listener.close((error) => (error === undefined ? resolve() : reject(error)));
         server.closeAllConnections();
-        // Also close the connections that are still in the gate.
+        // Also close the connections that the gate is still checking.
         for (const socket of open) socket.destroy();
       }),
   };

@@ -1,6 +1,6 @@
 /**
- * Counters and histograms that cost one addition per update. prom-client hashes the labels on every call, while these resolve them
- * once and report their values only at scrape time.
+ * Counters and histograms that cost one addition per update. prom-client hashes the labels on every call. These instruments resolve
+ * their labels once, and report their values only at scrape time.
  */
 
 import type { Metric, Registry } from 'prom-client';
@@ -124,7 +124,9 @@ class Distribution implements HistogramSeries, Series {
 type Reader = () => Read | Promise<Read>;
 type Read = number | Iterable<readonly [label: string, value: number]> | Readonly<Record<string, number>>;
 
-/** A gauge or counter whose value another component keeps. It's read at each scrape, and has no series until it has a reader. */
+/**
+ * A gauge or counter whose value another component maintains. It is read at each scrape, and has no series until a reader is set.
+ */
 export class Reading extends Instrument {
   #reader: Reader | undefined;
 
@@ -162,7 +164,7 @@ export abstract class MetricSet {
     return this.#register(new Family({ name, help, type: 'counter', labelNames }, () => new Count()));
   }
 
-  /** A counter as a function from label values to their series. */
+  /** Declares a counter, and returns a function that looks up a series by its label values. */
   protected countBy<Names extends string[]>(name: string, help: string, ...labelNames: Names) {
     const family = this.counter(name, help, ...labelNames);
     return (...values: { [Index in keyof Names]: string }): CounterSeries => family.with(...values);
@@ -180,7 +182,7 @@ export abstract class MetricSet {
     );
   }
 
-  /** A counter that another component keeps. */
+  /** A counter whose value another component maintains. */
   protected reading(name: string, help: string, ...labelNames: [] | [string]): Reading {
     return this.#register(new Reading({ name, help, type: 'counter', labelNames }));
   }
@@ -190,7 +192,7 @@ export abstract class MetricSet {
   }
 
   #register<Registered extends Instrument>(instrument: Registered): Registered {
-    // The registry uses only `name` and `get`, although its type asks for a class of prom-client.
+    // The registry uses only `name` and `get`, although its type declaration requires a prom-client class.
     this.registry.registerMetric(instrument as unknown as Metric);
     return instrument;
   }

@@ -9,7 +9,7 @@ import type { Timer, Timers } from '../env/env.ts';
 
 const waitingBytesMax = 1024 * 1024;
 const retryMs = 100;
-/** At exit, a slow reader gets this many retries to read the last lines. */
+/** The number of times to retry writing the last lines at exit, if the reader is slow. */
 const lastRetriesMax = 10;
 
 export interface LogOutputDependencies {
@@ -63,7 +63,7 @@ export class LogOutput {
     return this.#attempt(line) !== 'lost';
   }
 
-  /** Resolves when no text is waiting for a slow reader. For output that must not be dropped. */
+  /** Resolves when no text is waiting for a slow reader. Use this for output that must not be dropped. */
   async drained(): Promise<void> {
     while (this.#retry !== undefined && this.#outcome !== 'failed') await sleep(this.#deps.timers, retryMs);
   }

@@ -1,4 +1,4 @@
-/** Keeps a recurring warning from flooding the log, by allowing one line for each key in an interval. */
+/** Keeps a recurring warning from flooding the log, by allowing one line per key in each interval. */
 export class LogThrottle {
   readonly #intervalMs: number;
   readonly #loggedAtMs = new Map<string, number>();

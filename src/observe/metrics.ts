@@ -8,7 +8,7 @@ import { ClusterMetrics } from './cluster-metrics.ts';
 import { type CounterSeries, Family, type HistogramSeries, MetricSet } from './instruments.ts';
 import { LinearizableMetrics } from './linearizable-metrics.ts';
 
-/** The series that a successful request of one method, bucket and level updates. */
+/** The series that a successful request updates, for one combination of method, bucket and level. */
 interface RequestSeries {
   readonly seconds: HistogramSeries;
   readonly succeeded: CounterSeries;
@@ -17,7 +17,7 @@ interface RequestSeries {
 const latencyBoundsSeconds = [
   0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 5, 10,
 ];
-/** How much text to render per event-loop iteration. It takes about a millisecond. */
+/** How much text to render per event-loop iteration. Rendering this much takes about a millisecond. */
 const charactersPerTurn = 64 * 1024;
 const siblingBounds = [0, 1, 2, 3, 5, 10, 25, 50, 100];
 const valueBoundsBytes = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576];
@@ -280,7 +280,10 @@ export class Metrics extends MetricSet {
     return series;
   }
 
-  /** Renders the Prometheus text format. With many buckets that takes megabytes, so it awaits `pause` periodically to yield. */
+  /**
+   * Renders the Prometheus text format. With many buckets, the text runs to megabytes, so this method periodically awaits `pause`
+   * to yield to the event loop.
+   */
   async text(pause?: () => Promise<void>): Promise<string> {
     const metrics: string[] = [];
     let unpaused = 0;

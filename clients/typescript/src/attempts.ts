@@ -29,7 +29,7 @@ export class StubCall {
   /** Without `timeoutMs`, the call has no deadline. */
   constructor(metadata: Readonly<Record<string, string>>, signal: AbortSignal, timeoutMs?: number) {
     this.metadata = new Metadata(metadata);
-    // nice-grpc doesn't set a deadline. The server gives up slightly before this one and reports the outcome so far.
+    // nice-grpc doesn't set a deadline. The server gives up slightly before this timeout and reports the outcome so far.
     if (timeoutMs !== undefined) this.metadata.set('grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`);
     this.signal = signal;
   }
@@ -46,7 +46,10 @@ export interface Operation<Result> {
   readonly requestId?: Uint8Array | undefined;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
-  /** Reports whether part of the operation may have been applied, regardless of the last failure. Omitted if it has no parts. */
+  /**
+   * Reports whether part of the operation may have been applied, regardless of the last failure. Only operations that have several
+   * parts, such as batches, set this.
+   */
   readonly isUncertain?: () => boolean;
   /** Makes one attempt. */
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
@@ -154,7 +157,7 @@ export class Attempts {
       call = this.call(budget.signal, budget.remainingMs);
       return { kind: 'succeeded', value: await operation.send(endpoint, call, progress) };
     } catch (error) {
-      // A last-moment error from the server is more informative than the timeout.
+      // An error that the server sent just before the deadline is more informative than the timeout.
       if (budget.signal.aborted && !(error instanceof ClientError)) {
         return { kind: 'failed', failure: budget.failure({ isSent: true, endpoint: endpoint.address }) };
       }

@@ -11,8 +11,8 @@ export function backoffMs(attempt: number, random: number, atLeastMs = 0): numbe
 }
 
 /**
- * Returns the delay in milliseconds after `races` lost races. Writers conflict when their read-write cycles overlap, so the backoff
- * window starts at `roundMs`, the duration of one cycle.
+ * Returns the delay in milliseconds after `races` lost races. Writers conflict when their read-modify-write cycles overlap, so the
+ * backoff window starts at `roundMs`, the duration of one cycle.
  */
 export function raceBackoffMs(races: number, random: number, roundMs: number): number {
   return random * Math.min(LONGEST_MS, roundMs * 2 ** (races - 1));

@@ -69,7 +69,7 @@ interface Batch<Response extends ItemResponse, Result> {
   read(response: Response): Result | undefined;
 }
 
-/** Yields one result per item, in order of arrival. Throws one KindredError for all the items that have no result. */
+/** Yields one result per item, in order of arrival. If the call fails, throws one KindredError that covers all remaining items. */
 export async function* runBatch<Response extends ItemResponse, Result>(
   batch: Batch<Response, Result>,
   attempts: Attempts,

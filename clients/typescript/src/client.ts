@@ -72,8 +72,8 @@ export interface ClientOptions {
   /** Enables TLS. Default: plaintext connections. */
   readonly tls?: TlsOptions | undefined;
   /**
-   * The access token, sent with every call as `authorization: Bearer ...`. If it is a function, the client calls it each time.
-   * Sending a token to another machine requires TLS.
+   * The access token, sent with every call as `authorization: Bearer ...`. If you pass a function, the client calls it to get the
+   * token for each request. Sending a token to another machine requires TLS.
    */
   readonly token?: string | (() => string) | undefined;
   /** The default options for reads. */
@@ -229,8 +229,8 @@ export class Client {
   }
 
   /**
-   * Reads up to 1,000 keys and yields one result per key, in any order. A failed item is yielded as a result, not thrown. Throws
-   * KindredError if the call itself fails, which applies to every item that has no result yet.
+   * Reads up to 1,000 keys and yields one result per key, in any order. A failed item is yielded as a result, not thrown. If the
+   * call itself fails, throws a KindredError that applies to every item that has no result yet.
    */
   async *batchGet(
     keys: readonly BatchKey[],

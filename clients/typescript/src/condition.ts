@@ -44,11 +44,11 @@ export interface Applied extends WriteResult {
 export interface NotApplied {
   readonly applied: false;
   /**
-   * `UNKNOWN` if an earlier attempt had no response, so it may have been applied and then superseded. This never happens with a
-   * `revision` condition.
+   * `UNKNOWN` if an earlier attempt got no response, because that attempt may have been applied and then superseded. This never
+   * happens with a `revision` condition.
    */
   readonly outcome: 'NOT_APPLIED' | 'UNKNOWN';
-  /** Covers the key's current state. */
+  /** The context of the key's current state. */
   readonly context: Context;
   /** The key's current revision, which you can use as the condition of the next attempt. */
   readonly revision: number;

@@ -1,6 +1,6 @@
 /**
  * Counters, sets and other CRDTs. Each change is a single call with no prior read, and concurrent changes never create siblings.
- * Methods return the value as of right after the change.
+ * Methods return the value immediately after the change.
  */
 
 import { ExactAdder, isInt64 } from './exact-adder.ts';
@@ -63,7 +63,7 @@ class Field {
     return this.#calls.update([{ path: [...this.#path], change: action }]);
   }
 
-  /** Returns the field's value after an update, and reads it if the response omitted it. */
+  /** Returns the field's value after an update. Reads the key if the response omitted the value. */
   async valueAfter({ value }: Updated): Promise<MergedValue> {
     return value === undefined ? await this.read() : fieldOf(value, this.#path);
   }

@@ -89,8 +89,8 @@ export class Endpoint {
   }
 
   /**
-   * Returns why the last connection attempt failed. gRPC reports the reason only to calls, so this makes a call, which isn't sent
-   * without a connection.
+   * Returns why the last connection attempt failed. gRPC reports the reason only in the error of a call, so this method makes a
+   * call. Nothing is sent while there is no connection.
    */
   async problem(): Promise<ConnectionProblem> {
     let details: string | undefined;
@@ -143,7 +143,7 @@ export class Endpoints {
   /** True if the client has a token but no TLS. A plaintext token must not leave this machine. */
   readonly #isLoopbackOnly: boolean;
   readonly #rotation: readonly Endpoint[];
-  /** Also includes the endpoints that direct routing discovered, which aren't in the rotation. */
+  /** All endpoints, including those that direct routing discovered, which aren't in the rotation. */
   readonly #byAddress = new Map<string, Endpoint>();
   #cursor = 0;
   #changed = deferred();
@@ -182,7 +182,7 @@ export class Endpoints {
   at(address: string): Endpoint {
     const known = this.#byAddress.get(address);
     if (known !== undefined) return known;
-    // A proxy would take the token off this machine.
+    // An HTTP proxy could forward the plaintext token to another machine.
     const options = this.#isLoopbackOnly ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
@@ -201,7 +201,7 @@ export class Endpoints {
 
   /**
    * Returns the next connected endpoint, avoiding `last` if possible, or undefined if none is connected. If every endpoint in the
-   * rotation is down, for example because those nodes left the cluster, falls back to one that direct routing discovered.
+   * rotation is down, for example because those nodes left the cluster, falls back to an endpoint that direct routing discovered.
    */
   next(last?: Endpoint): Endpoint | undefined {
     let again: Endpoint | undefined;

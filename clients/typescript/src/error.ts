@@ -87,7 +87,7 @@ export class KindredError extends Error {
   readonly endpoint: string | undefined;
   /** The server's details. Undefined if the server sent none, for example because the connection broke. */
   readonly detail: ErrorDetail | undefined;
-  /** The request ID of the write. To retry the write, pass this ID with it. */
+  /** The request ID of the write. Pass it as `requestId` when you retry the write. */
   readonly requestId: Uint8Array | undefined;
 
   constructor(message: string, fields: ErrorFields, options?: ErrorOptions) {
@@ -109,9 +109,9 @@ export class KindredError extends Error {
 }
 
 /**
- * An update couldn't resolve a key's siblings. Either the key has no resolver, the resolver threw (see `cause`), or other clients
- * kept writing first until `timeoutMs` or `updateAttempts` ran out. Merge `versions` and put the result with `context`. If the
- * outcome is `APPLIED`, the change is already stored as one of the siblings, so don't retry it.
+ * An update couldn't resolve a key's siblings. Either the key has no resolver, the resolver threw (see `cause`), or the update kept
+ * losing races to other clients until `timeoutMs` or `updateAttempts` ran out. Merge `versions` and put the result with `context`.
+ * If the outcome is `APPLIED`, the change is already stored as one of the siblings, so don't retry it.
  */
 export class ConflictError extends KindredError {
   override readonly name: string = 'ConflictError';
@@ -151,8 +151,8 @@ export class ConflictError extends KindredError {
 }
 
 /**
- * An argument that the client rejects before sending anything. A caller that knows the kind of operation converts it to a {@link
- * KindredError}.
+ * An argument that the client rejects before sending anything. The caller, which knows whether the operation is a write, converts
+ * this error to a {@link KindredError}.
  */
 export class InvalidArgument extends Error {
   override readonly name = 'InvalidArgument';

@@ -20,7 +20,7 @@ interface Row {
   sequence: number;
   /** The total that is known to be counted. */
   total: bigint;
-  /** True if a failed call may have counted more. The next successful call overwrites that amount. */
+  /** True if a failed call may have added to the total. The next successful call overwrites that amount. */
   isUncertain: boolean;
 }
 

@@ -28,7 +28,7 @@ export interface Failure {
   readonly message: string;
   readonly detail: ErrorDetail | undefined;
   readonly endpoint: string | undefined;
-  /** True if no node can have received any part of the request. */
+  /** True if it is certain that no node received any part of the request. */
   readonly isUnsent: boolean;
   /** True if the operation must not be retried, for example after a cancellation or a timeout. */
   readonly isFinal: boolean;
@@ -160,8 +160,8 @@ export function outdatedToken(endpoint: string): Failure {
 }
 
 /**
- * A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so the stream is
- * reopened with the current one. A token that is rejected before the first message remains a permanent failure.
+ * Reports whether a node ended a stream because the stream's token expired. If the stream delivered a message, the token was once
+ * valid, so the stream is reopened with the current token. A rejection before the first message is a permanent failure.
  */
 export function isExpiredStream(failure: Failure, hasDelivered: boolean): boolean {
   return hasDelivered && failure.code === 'UNAUTHENTICATED';
@@ -267,7 +267,7 @@ export function errorOf(
     {
       code: failure.code,
       outcome,
-      // Without a detail, rely on the request ID, which makes every retry safe.
+      // If the server sent no detail, rely on the request ID, which makes every retry safe.
       safeToRetry: detail?.safeToRetry ?? true,
       attempts: operation.attempts,
       endpoint: failure.endpoint,
@@ -288,7 +288,7 @@ export function prepared<Request>(isWrite: boolean, prepare: () => Request): Req
 }
 
 const DETAILS_TRAILER = 'grpc-status-details-bin';
-/** The message that grpc-js uses. */
+/** The message that grpc-js reports when the caller cancels a call. */
 const CANCELLED_BY_CALLER = 'Cancelled on client';
 const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
@@ -305,7 +305,7 @@ function readDetail(bytes: Uint8Array | string | undefined): ErrorDetail | undef
     const packed = RpcStatus.decode(bytes).details.find(({ typeUrl }) => typeUrl === ERROR_DETAIL_TYPE);
     return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
   } catch {
-    // Ignore a corrupt or foreign detail. This is safe, because the client assumes less without one.
+    // Ignore a corrupt or unrecognized detail. This is safe, because the client makes conservative assumptions without a detail.
     return undefined;
   }
 }

@@ -62,7 +62,7 @@ export function keyStateOf(response: GetResponse): KeyState {
 
 /** `name` is a bucket or `bucket/group`. */
 export function wireRange(name: string, { prefix = '', start = '', end = '' }: KeyRange): WireKeyRange {
-  // An empty group selects only ungrouped keys. Grouped keys would be yielded without their group's name.
+  // An empty group selects only ungrouped keys. Otherwise, grouped keys would be yielded without their group's name.
   const { bucket, group = new Uint8Array() } = placeOf(name);
   return { bucket, group, prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
 }

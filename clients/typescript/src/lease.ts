@@ -9,7 +9,9 @@
 import { backoffMs } from './backoff.ts';
 import { pause, resolvedOrAborted } from './waiting.ts';
 
-/** The outcome of a write by the holder. `refused`: the key is no longer the holder's. `failed`: the outcome is unknown. */
+/**
+ * The outcome of a write by the holder. `refused` means that the holder has lost the key, and `failed` that the outcome is unknown.
+ */
 export type HolderWrite = 'done' | 'refused' | 'failed';
 
 /** A request that failed. */
@@ -21,7 +23,10 @@ export interface LeaseFailure extends Error {
 export interface LeaseKey<Failure extends LeaseFailure> {
   /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
   put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
-  /** Extends the key's lifetime. `renewal` is absent while the lease is still being acquired, and only then may the call throw. */
+  /**
+   * Extends the key's lifetime. `renewal` is omitted while the lease is being acquired, which is the only time this method may
+   * throw.
+   */
   touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
   /** Reports whether the failed write may have been applied. */
   isUncertain(failure: Failure): boolean;
@@ -34,9 +39,9 @@ export interface AcquireOptions<Failure> {
   /** How long to keep trying. */
   readonly waitMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** Renews the lease before returning it if the put was slow, for a caller that needs most of the TTL to be left. */
+  /** If the put was slow, renews the lease before returning it. Use this if the caller needs most of the TTL to remain. */
   readonly renewsSlowPut?: boolean;
-  /** Called for the first of a series of transient failures, if the wait continues. */
+  /** Called on the first of a series of transient failures, unless the wait is over. */
   readonly onFailing?: (failure: Failure) => void;
 }
 
@@ -49,7 +54,7 @@ export interface NotAcquired<Failure> {
   readonly tries: number;
 }
 
-/** A lease is renewed after this fraction of its lifetime, so that two renewals may fail. */
+/** A lease is renewed after this fraction of its lifetime, so that it survives two failed renewals. */
 const renewAfter = 0.3;
 
 /** A lease that has been acquired. It expires unless `keep` is running. */
@@ -65,7 +70,7 @@ export class Lease {
     this.#renewedMs = sentMs;
   }
 
-  /** When the lease ends unless it is renewed, by `performance.now()`. */
+  /** When the lease ends unless it is renewed, on the `performance.now()` clock. */
   get expiresAtMs(): number {
     return this.#renewedMs + this.ttlMs;
   }
@@ -92,13 +97,13 @@ export class Lease {
   }
 }
 
-/** Waits until the key is free and acquires it. Transient failures don't end the wait, and all others are thrown. */
+/** Waits until the key is free and acquires it. Retries transient failures and throws all other errors. */
 export async function acquireLease<Failure extends LeaseFailure>(
   key: LeaseKey<Failure>,
   { ttlMs, waitMs, signal = new AbortController().signal, renewsSlowPut, onFailing }: AcquireOptions<Failure>,
 ): Promise<Lease | NotAcquired<Failure>> {
   const waitUntilMs = performance.now() + waitMs;
-  /** An earlier put may have acquired the key. Retrying with its request ID finds out. */
+  /** True if an earlier put may have acquired the key. A retry with the same request ID reveals whether it did. */
   let isUncertain = false;
 
   async function tryOnce(): Promise<Lease | undefined> {
@@ -113,7 +118,7 @@ export async function acquireLease<Failure extends LeaseFailure>(
     const nowMs = performance.now();
     const isSlow = renewsSlowPut === true && nowMs >= putSentMs + ttlMs * renewAfter;
     if (put === 'applied' && !isRetry && !isSlow) return new Lease(key, ttlMs, putSentMs);
-    // A replayed or slow response can arrive after the lease has ended, so only a touch proves that it is still held.
+    // A replayed or slow response can arrive after the lease has ended, so only a touch proves that the lease is still held.
     const touch = await key.touch();
     isUncertain = touch === 'failed';
     return touch === 'done' ? new Lease(key, ttlMs, nowMs) : undefined;

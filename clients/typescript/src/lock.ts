@@ -8,11 +8,11 @@ import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts
 
 /** Options for acquiring a lock. */
 export interface LockOptions {
-  /** How many milliseconds the lock outlives a holder that stops renewing it. Default: 10,000. */
+  /** How many milliseconds the lock remains held after its holder stops renewing it. Default: 10,000. */
   readonly ttlMs?: number | undefined;
   /**
-   * How many milliseconds to wait for the lock, including through node restarts. Use 0 to try once. Default: until `signal` is
-   * aborted.
+   * How many milliseconds to wait for the lock. The wait continues across node restarts. Use 0 to try once. Default: until `signal`
+   * is aborted.
    */
   readonly waitMs?: number | undefined;
   /** A human-readable name for the holder. Default: the hostname and process ID. */
@@ -69,7 +69,7 @@ export class Lock {
   }
 }
 
-/** Waits until the lock is free and acquires it. Transient failures don't end the wait. Throws KindredError. */
+/** Waits until the lock is free and acquires it. Transient failures are retried. Throws KindredError. */
 export async function acquireLock(
   client: LockClient,
   bucket: string,

@@ -66,7 +66,7 @@ export interface ReadOptions {
   readonly onConflict?: ConflictMode | undefined;
   /** Omits the data of values from the result. */
   readonly omitData?: boolean | undefined;
-  /** Weaker levels to accept, in order, if the requested level can't be met. `report.achieved` has the level that was met. */
+  /** Weaker levels to accept, in order, if the requested level can't be met. `report.achieved` holds the level that was met. */
   readonly fallback?: readonly ConsistencyLevel[] | undefined;
 }
 
@@ -162,7 +162,7 @@ export function wireWriteOptions(options: WriteOptions, requestId: Uint8Array): 
       `DURABILITY_${options.durability ?? 'UNSPECIFIED'}`,
     ),
     requestId,
-    // The caller may have already sent a request with its own ID.
+    // A request with a caller-supplied ID may have been sent before.
     retry: options.requestId === undefined ? undefined : true,
   };
 }

@@ -31,7 +31,7 @@ export interface StreamEvents {
 
 const UNAUTHENTICATED = 16;
 
-/** The limits of one message. The server accepts 1,000 operations and 4 MiB. */
+/** The limits that the client applies to one message. The server accepts up to 1,000 operations and 4 MiB. */
 const OPERATIONS_MAX = 1000;
 const BYTES_MAX = 1024 * 1024;
 
@@ -51,7 +51,7 @@ export class PipelineStream {
     this.#ended = this.#run(call, events);
   }
 
-  /** Queues an operation, to be sent with the others from this event-loop iteration. */
+  /** Queues an operation. All operations from the same event-loop iteration are sent together. */
   add(operation: StreamOperation): void {
     this.#queue.push(operation);
     if (this.#isWakePlanned) return;

@@ -41,7 +41,10 @@ export interface PipelineDependencies {
 const IN_FLIGHT_DEFAULT = 1024;
 /** How long to wait for nodes to end their streams. A node with no pending operations ends its stream immediately. */
 const END_MS_MAX = 1000;
-/** The server rejects values above 1 MiB, and ends the stream if a message exceeds 4 MiB. */
+/**
+ * The largest value to send. The server rejects a value above 1 MiB individually, but ends the whole stream if a message exceeds 4
+ * MiB.
+ */
 const VALUE_BYTES_MAX = 3 * 1024 * 1024;
 
 /**
@@ -263,7 +266,7 @@ export class Pipeline {
       onEnd: leave,
       onTokenRejected: () => {
         if (!this.#hasOtherToken(token)) return false;
-        // Later operations use a new stream. This one ends after its pending responses arrive.
+        // Later operations use a new stream. The old stream ends after its pending responses arrive.
         leave();
         void stream.end();
         return true;
@@ -299,7 +302,8 @@ export class Pipeline {
 }
 
 /**
- * Returns the approximate size of a value. Rejects an oversized value, which would end the stream and fail its other operations.
+ * Returns the approximate size of a value. Throws if the value is so large that the server would end the stream and fail all other
+ * operations on it.
  */
 function sizeOf(value: Value): number {
   let bytes = value.data.length + value.contentType.length;

@@ -6,7 +6,7 @@
 import { backoffMs } from './backoff.ts';
 import { pause } from './waiting.ts';
 
-/** A stream that can be opened again after its last message. */
+/** A stream that can be reopened to resume after its last message. */
 export interface ResumableStream<Message, Failure> {
   /** Connects within `connectMs`, yields the messages of one call, and returns why the call ended. */
   open(connectMs: number): AsyncGenerator<Message, Failure, undefined>;
@@ -15,9 +15,9 @@ export interface ResumableStream<Message, Failure> {
 }
 
 /**
- * Yields the messages of one call after another. Returns the last failure if it is permanent, or if no message has arrived for
- * `timeoutMs` since the interruption. `failures` counts the calls since the last message. Aborting `signal` only cuts the backoff
- * short, so `open` must then report a permanent failure.
+ * Yields the messages of successive calls. Returns the last failure if it is permanent, or if no message arrives within `timeoutMs`
+ * of an interruption. `failures` counts the calls since the last message. Aborting `signal` only cuts the backoff short, so `open`
+ * must then report a permanent failure.
  */
 export async function* reconnecting<Message, Failure>(
   stream: ResumableStream<Message, Failure>,
@@ -28,7 +28,7 @@ export async function* reconnecting<Message, Failure>(
   let giveUpMs = performance.now() + timeoutMs;
   for (;;) {
     let failure!: Failure;
-    // `for await` closes the call when the consumer leaves, but discards the return value.
+    // `for await` closes the call when the consumer exits its loop, but discards the return value, so this wrapper captures it.
     async function* call(): AsyncGenerator<Message, void, undefined> {
       failure = yield* stream.open(giveUpMs - performance.now());
     }

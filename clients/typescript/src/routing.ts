@@ -21,7 +21,7 @@ export interface KeyPlacement {
 /** xxh64 of bytes, seed 0. */
 type Hash64 = (bytes: Uint8Array) => bigint;
 
-/** The only hash function that this client supports, by its name in the placement response. */
+/** The only hash function that this client supports, as the placement response names it. */
 const HASH = 'xxh64';
 const REFRESH_MS_MIN = 1000;
 

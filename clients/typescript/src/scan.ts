@@ -88,7 +88,7 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 
   /**
-   * A token that resumes the scan on any node, after the keys that the loop has finished. Some keys may be repeated, because the
+   * A token that resumes the scan on any node, after the keys that the loop has processed. Some keys may be repeated, because the
    * server sends one token for many keys. No key is repeated if the scan stopped at its `limit`.
    */
   get resumeToken(): string {

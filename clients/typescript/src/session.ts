@@ -97,7 +97,7 @@ export class Session {
     );
   }
 
-  /** Works like `Client.update`, starting from a state at least as recent as the session has seen. */
+  /** Works like `Client.update`, but starts from a state that is at least as recent as the one that the session has seen. */
   update(
     bucket: string,
     key: Key,

@@ -111,7 +111,7 @@ const laws: readonly Law[] = [
   },
 ];
 
-/** Returns the version that a client would write after resolving two others. It takes the dot and timestamp of the later one. */
+/** Returns the version that a client would write after resolving two siblings. It takes the later sibling's dot and timestamp. */
 function resolvedVersion(resolve: Resolve, versions: readonly [Version, Version]): Version {
   const value = resolve(versions);
   const [a, b] = versions;

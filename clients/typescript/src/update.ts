@@ -1,9 +1,10 @@
 /**
- * The read-modify-write loop: read, resolve, change, write with the context, and resolve again if another write was concurrent.
+ * The read-modify-write loop: read the key, resolve its siblings, apply the change, write with the context, and resolve again if
+ * another write was concurrent.
  *
  * Concurrent updates of one key cooperate. An update whose version is still stored merges the siblings. An update returns as soon
- * as another writer has seen its version, because that writer has merged it. So some update always finishes, and the last one
- * leaves a single version.
+ * as another writer has seen its version, because that writer has merged the version. As a result, at least one update always
+ * finishes, and the last one leaves a single version.
  */
 
 import { raceBackoffMs } from './backoff.ts';
@@ -55,7 +56,7 @@ export interface UpdateResult {
   readonly context: Context;
   /**
    * The number of versions that the key held, or 0 if unknown. It is above 1 if there is no resolver, if other updates are still
-   * merging, or if the timeout elapsed, in which case the next update merges them.
+   * merging, or if the timeout elapsed. After a timeout, the next update merges the siblings.
    */
   readonly versionsHeld: number;
 }
@@ -76,7 +77,7 @@ export async function updateKey(
   return new Update(key, options).run(change);
 }
 
-/** The reasons which mean that the change was definitely not applied, and that rereading the key may help. */
+/** The error reasons that mean that the change was definitely not applied and that rereading the key may help. */
 const lostRace: ReadonlySet<ErrorReason> = new Set([
   'TOO_MANY_SIBLINGS',
   'CONFLICT',
@@ -127,7 +128,7 @@ class Update {
     }
   }
 
-  /** Resolves the siblings of our write, unless another writer has seen our version and so takes over. */
+  /** Resolves the siblings of our write. Stops once another writer has seen our version, because that writer takes over. */
   async #resolveSiblings(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
@@ -189,7 +190,10 @@ class Update {
     }
   }
 
-  /** Uses the context of the read, because the context in the error's detail may cover versions that this client hasn't seen. */
+  /**
+   * Builds the error for an update that lost every race. It carries the context of the read, because the context in the server's
+   * error may cover versions that this client hasn't seen.
+   */
   #lost(found: GetResult, cause: unknown): ConflictError {
     const attempts = this.#attempts;
     return new ConflictError(

@@ -12,11 +12,11 @@ export interface Dot {
 interface Written {
   readonly dot: Dot;
   /**
-   * The vector clock of the writes that the writer had seen, sorted by (replica, epoch). Each entry covers the counters from 1 to
-   * its own. Version A happened before version B if B's clock covers A's dot.
+   * The vector clock of the writes that the writer had seen, sorted by (replica, epoch). Each entry covers all counters from 1 up
+   * to its `counter`. Version A happened before version B if B's clock covers A's dot.
    */
   readonly clock: readonly Dot[];
-  /** The time of the write, by the coordinating replica's clock. {@link writtenAtMicros} has the full precision. */
+  /** The time of the write, according to the coordinating replica's clock. {@link writtenAtMicros} has the full precision. */
   readonly writtenAt: Date;
   /** Microseconds since the Unix epoch, below 2^53. */
   readonly writtenAtMicros: number;

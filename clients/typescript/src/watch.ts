@@ -50,8 +50,8 @@ export class KeyChange extends FoundKey {
  * An event of a watch.
  *
  * - `change`: a key has changed.
- * - `gap`: earlier changes may be missing. With `includeCurrent`, every existing key follows, and a key that isn't delivered again
- *   before `synced` is gone. Otherwise, reread the keys after `synced`.
+ * - `gap`: earlier changes may be missing. With `includeCurrent`, the watch then redelivers every existing key, and any key that
+ *   isn't redelivered before `synced` is gone. Without `includeCurrent`, reread the keys after `synced`.
  * - `synced`: sent once after the start and after every gap. Any earlier write that wasn't delivered is visible to every read at
  *   QUORUM.
  */
@@ -81,15 +81,15 @@ export class Watch implements AsyncIterable<WatchEvent> {
   }
 
   /**
-   * A token that resumes the watch on any node, after the events that the loop has finished. The last few events may be repeated.
+   * A token that resumes the watch on any node, after the events that the loop has processed. The last few events may be repeated.
    */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);
   }
 
   /**
-   * Every write that any replica accepted by this time has been delivered. It usually lags by 10 to 20 seconds. Undefined if not
-   * yet known.
+   * The time up to which the watch is complete: every write that any replica had accepted by then has been delivered. It usually
+   * lags the current time by 10 to 20 seconds. Undefined if not yet known.
    */
   get completeUntil(): Date | undefined {
     return this.#completeUntil;

@@ -119,8 +119,8 @@ export interface StreamOptions {
 }
 
 /**
- * Yields the response messages, and returns how the call ended: undefined if it succeeded. Nothing is read ahead of the consumer,
- * and the consumer's own time doesn't count as silence.
+ * Yields the response messages, and returns how the call ended: undefined if it succeeded. The stream is read only as fast as the
+ * consumer takes messages, and time spent in the consumer doesn't count toward `silentMsMax`.
  */
 export async function* receiveMessages(
   stream: ClientHttp2Stream,

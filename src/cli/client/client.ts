@@ -91,7 +91,7 @@ export class ClusterClient {
     this.#options = { ...options, token: typeof token === 'string' ? () => token : token };
   }
 
-  /** The token to send now. It changes when its file is rotated. */
+  /** The current token. It changes when the token file is rotated. */
   get token(): string | undefined {
     return this.#options.token?.();
   }
@@ -116,14 +116,14 @@ export class ClusterClient {
   }
 
   /**
-   * Like {@link read}, for a write with a request ID. `isAgain` is true if another node was tried first. If any attempt may have
-   * been applied, a failure has an unknown outcome regardless of later attempts.
+   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. If any attempt may
+   * have been applied, a failure has an unknown outcome regardless of later attempts.
    */
   async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
     return this.#attempt(true, ask);
   }
 
-  /** Like {@link write}, for a write without a request ID. Doesn't fail over once a node may have received the write. */
+  /** Like {@link write}, but for a write without a request ID. Doesn't fail over once a node may have received the write. */
   async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
     return this.#attempt(true, ask, true);
   }

@@ -88,7 +88,7 @@ async function secureClusterAt(
   endpoint: string,
   environment: Terminal['environment'],
 ): Promise<string | undefined> {
-  // The result only adds advice to another error, which a missing or invalid file must not hide.
+  // This lookup only adds advice to another error, so a missing or invalid file must not replace that error.
   const file = await readClusters(clustersPath(environment)).catch(() => undefined);
   return Object.entries(file?.clusters ?? {}).find(
     ([, { endpoints, ca, cert }]) => endpoints?.includes(endpoint) && (ca ?? cert) !== undefined,
@@ -208,7 +208,7 @@ function readPem(path: string): string {
   return normalizePem(readTextFile(expandHome(path)));
 }
 
-/** Reports any error of `read` as a usage error of the flag. */
+/** Calls `read`, and rethrows any error as a UsageError that names the flag. */
 function forFlag<Result>(flag: string, read: () => Result): Result {
   try {
     return read();

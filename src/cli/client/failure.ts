@@ -88,7 +88,7 @@ export function callFailure(
   const { code, message, proxy } = error;
   const detail = detailOf(error.status);
   if (detail !== undefined) return detailed(message, code, detail, call.endpoint, error);
-  // gRPC rejected the request before the node saw it. If the message names our own limit, it refers to the response instead.
+  // gRPC rejected the request before the node saw it. But if the message names our own size limit, the response was too large.
   const tooLarge =
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&

@@ -137,7 +137,7 @@ async function unaryLoad(
   }
 }
 
-/** Keeps `inFlight` operations in flight on one stream. Each message replaces the operations that completed since the last one. */
+/** Keeps `inFlight` operations in flight on one stream, by sending a new operation for each one that completes. */
 async function pipelineLoad(
   run: LoadRun,
   client: ClusterClient,

@@ -42,7 +42,7 @@ const responseGraceMs = 250;
 export interface ConnectionOptions {
   /** The deadline of a unary call, and the time allowed for connecting. */
   readonly timeoutMs: number;
-  /** The interval of pings, each of which must be acknowledged before the next one. Default: no pings. */
+  /** The interval between pings. Each ping must be acknowledged before the next is due. Default: no pings. */
   readonly keepaliveMs?: number | undefined;
   /** Default: plaintext. */
   readonly tls?: ClientTls | undefined;
@@ -160,7 +160,7 @@ export class NodeConnection {
       this.#socket = socket;
       const session = connectHttp2(`${tls === undefined ? 'http' : 'https'}://${this.#endpoint}`, {
         createConnection: () => (tls === undefined ? socket : secureSocket(socket, this.#endpoint, tls)),
-        // Each command limits its own data in flight.
+        // No limit is needed, because each command limits the data that it has in flight.
         maxSessionMemory: Number.MAX_SAFE_INTEGER,
         settings: { enablePush: false, initialWindowSize: windowBytes },
       });

@@ -1,5 +1,6 @@
 /**
- * HTTP proxy support. Like other gRPC clients, the CLI uses proxy variables, which users may have set only with browsers in mind.
+ * HTTP proxy support. Like other gRPC clients, the CLI honors the proxy environment variables, even though a user may have set them
+ * only for a browser.
  */
 
 import type { Socket } from 'node:net';

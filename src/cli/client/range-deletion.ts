@@ -26,13 +26,13 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
 
 const lookMs = 300;
 
-/** Waits for the deletion, which Ctrl-C cancels, and returns the exit code. Throws CallFailure and UsageError. */
+/** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
   const { client, flags } = run;
   run.whenUnknown = 'run the command again; the node rejects it while the first deletion is still running';
   const request = requestOf(flags);
   let endpoint = '';
-  // Failover could start a second deletion, and Ctrl-C would cancel only that one.
+  // Failover could start a second deletion, and Ctrl-C would leave the first one running.
   const { operation } = await client.writeOnce((node) => {
     endpoint = node.endpoint;
     return node.call(OperationServiceDefinition, 'startDelete', request);

@@ -298,7 +298,7 @@ async function anyValueBytesOf(
   const encoding = encodingOf(flags);
   return encoding === 'text'
     ? input
-    : // `base64` and `xxd -p` break long lines.
+    : // The output of `base64` and `xxd -p` contains line breaks.
       parseBytes(new TextDecoder().decode(input).replace(/\s/g, ''), encoding, 'standard input');
 }
 

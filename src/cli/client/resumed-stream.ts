@@ -15,7 +15,7 @@ interface ResumeOptions<Message> {
   /** Starts a call that continues after the last message. */
   open(endpoint: string): AsyncIterable<Message>;
   isTransient(failure: CallFailure): boolean;
-  /** Keep trying even if no endpoint accepts the stream at first. By default, that counts as a permanent failure. */
+  /** Retries even if no endpoint accepts the initial call. By default, that is a permanent failure. */
   readonly waitsForFirst?: boolean;
 }
 
@@ -59,7 +59,7 @@ export async function* resumedStream<Message>(
 
 /** A node usually reports a scan's progress every second. */
 const scanSilentMsMax = 60_000;
-/** Too few replicas responded, or the nodes are busy. */
+/** The status codes that mean that too few replicas responded or that the nodes are busy. */
 const transientScanCodes: readonly string[] = [
   'UNAVAILABLE',
   'ABORTED',
@@ -68,8 +68,9 @@ const transientScanCodes: readonly string[] = [
 ];
 
 /**
- * Yields the messages of a scan until it is done, reaches its limit, or `stop` is aborted. Advances the resume token and the limit
- * of `request` as it goes. Throws CallFailure, immediately if no node accepts the scan at first.
+ * Yields the messages of a scan until the scan is done or reaches its limit, or until `stop` is aborted. Updates the resume token
+ * and the limit in `request` after each message. Throws CallFailure. If no node accepts the initial call, it throws without
+ * retrying.
  */
 export async function* resumedScan(
   client: ClusterClient,

@@ -37,7 +37,7 @@ function fileSource(path: string): TokenSource {
       const next = versionNow();
       if (next !== version) [token, version] = [read(), next];
     } catch {
-      // The file is missing or empty while it is being replaced. Keep the last token; the node reports it if that one has expired.
+      // The file is missing or empty while it is being replaced. Keep the previous token. If it has expired, the node rejects it.
     }
     return token;
   };

@@ -272,7 +272,7 @@ async function missingBucketWarnings(client: ClusterClient, names: readonly stri
       await client.query(BucketServiceDefinition, 'getBucket', { name });
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
-      // Any other failure that matters also fails the change itself.
+      // Other failures can be ignored here, because any serious problem also makes the change itself fail.
       if (error.reason === 'BUCKET_UNKNOWN')
         warnings.push(`bucket ${name} does not exist. The setting takes effect once you create the bucket`);
     }
@@ -283,10 +283,10 @@ async function missingBucketWarnings(client: ClusterClient, names: readonly stri
 type Change = NonNullable<AccessChange['change']>;
 
 interface PreparedChange {
-  /** The map version whose settings the change is based on. */
+  /** The version of the cluster map that the change is based on. */
   readonly ifMapNumber?: number | undefined;
   readonly change: Change;
-  /** Printed when the change has succeeded, as are the warnings. */
+  /** The message to print, along with the warnings, when the change succeeds. */
   readonly done: string;
   readonly warnings?: readonly string[];
 }
@@ -298,7 +298,9 @@ export function changeAccess(run: CommandRun, change: Change, done: string): Pro
 
 const attemptsMax = 20;
 
-/** Prepares the change again if another one came first, so that it never restores a setting that was just removed. */
+/**
+ * Applies a change. If a concurrent change wins, prepares this one again so that it can't restore a setting that was just removed.
+ */
 async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChange>): Promise<void> {
   const { client, flags, terminal } = run;
   run.whenUnknown = `check whether the change was applied (${clusterCommand(flags, 'access')}), or run the command again`;

@@ -27,7 +27,7 @@ interface UpdateFlags extends SettingFlags {
   readonly watch?: boolean;
 }
 
-/** Guards against a server that never stops paging. One page holds 1,000 buckets, which is also the limit for a cluster. */
+/** Guards against a server that never stops paging. One page holds 1,000 buckets, which is the most that a cluster can have. */
 const PAGES_MAX = 10;
 
 export function addBucketCommands(program: Command, context: CommandContext): void {

@@ -97,7 +97,7 @@ async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
     );
     return SERVER_EXIT.portInUse;
   }
-  // The session loads the storage engines, which --help doesn't need.
+  // Imported on demand, because the session loads the storage engines, which --help doesn't need.
   const { runSession } = await import('../dev/dev-session.ts');
   const parts = { flags, terminal, runCommandLine, config };
   const made = { nodes: flags.nodes, engine: flags.engine, secure: flags.secure };

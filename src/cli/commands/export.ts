@@ -43,13 +43,13 @@ interface ExportState extends RecordSum {
   readonly bytes: number;
   /** The server's resume token as base64. Empty at the start. */
   readonly token: string;
-  /** The options of a plain export, which a resumed run must repeat. */
+  /** The options of a plain export. A resumed export must use the same options. */
   readonly options?: readonly string[];
   /** How many keys a plain export has left out or simplified, by reason. */
   readonly warnings?: Readonly<Partial<Record<Omission | Loss, number>>>;
 }
 
-/** Some lines of the file, and the state after them. */
+/** A batch of output lines, and the state of the export after them. */
 interface ExportPart {
   readonly lines: readonly string[];
   readonly changes: Partial<ExportState>;
@@ -58,7 +58,7 @@ interface ExportPart {
   readonly done: boolean;
 }
 
-/** How many keys are named for each reason to leave a key out. */
+/** The maximum number of omitted keys to list for each reason. */
 const omissionsShown = 10;
 
 export function addExportCommand(program: Command, context: CommandContext): void {
@@ -182,7 +182,7 @@ async function* plainParts(
     ...requestOf(state),
     content: ScanRequest_Content.CONTENT_VERSIONS,
     options: {
-      // A bucket may read at ONE by default, but an export must have every acknowledged write.
+      // A bucket's default read level may be ONE, but an export must include every acknowledged write.
       strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
       onConflict:
         run.flags.onConflict === 'latest'

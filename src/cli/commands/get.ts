@@ -103,7 +103,7 @@ async function printGet(
   if (flags.verbose !== true) return;
   if (state === 'found' && version !== undefined) {
     const value = version.body?.$case === 'value' ? version.body.value : undefined;
-    // A pipe gets the value without a line break, and standard error may go to the same place.
+    // A piped value has no trailing line break. Add one to standard error, in case both streams go to the same place.
     const isRaw = value !== undefined && !terminal.outIsTerminal && encodingOf(flags) === 'text';
     if (isRaw && value.data.at(-1) !== 0x0a) terminal.err('\n');
     if (value?.contentType) terminal.err(`type     ${value.contentType}\n`);
@@ -118,7 +118,7 @@ async function printGet(
   if (response.report !== undefined) terminal.err(`read     ${readReportText(response.report)}\n`);
 }
 
-/** Writes the exact bytes to a pipe. A terminal gets a full line, and never raw control characters. */
+/** Writes the exact bytes to a pipe. On a terminal, ends the value with a line break and never prints raw control characters. */
 function printValue(terminal: Terminal, flags: ReadFlags, data: Uint8Array): void {
   const encoding = encodingOf(flags);
   if (encoding !== 'text') {

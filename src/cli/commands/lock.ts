@@ -47,7 +47,7 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
   const ttlMs = ttlMsOf(flags);
   const waitMs = flags.wait === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(flags.wait, '--wait');
   const lock = new LockKey(client, keyOf(name, flags), ttlMs);
-  // The name is unique so that a job under nested locks has the marker of each.
+  // The variable name is unique, so that a job that runs under nested locks carries a separate marker for each lock.
   const watchdog = new Watchdog(`KINDRED_LOCK_JOB_${randomBytes(8).toString('hex')}`);
   const onFailing = ({ message }: CallFailure): void =>
     terminal.err(`warning: still waiting for the lock ${name} after an error: ${message}\n`);

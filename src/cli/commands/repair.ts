@@ -253,7 +253,7 @@ function stateText({ state }: LongRunning): string {
     .toLowerCase();
 }
 
-/** Returns `done, without n3` if a peer was skipped, because its replicas may still differ. */
+/** Returns the final state, such as `done, without n3`. Skipped peers are named because their replicas may still differ. */
 function endText(operation: LongRunning): string {
   const state = stateText(operation);
   const skipped = operation.counters['peers_skipped'] ?? 0;

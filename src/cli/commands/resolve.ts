@@ -132,7 +132,7 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
     key,
     value: choice.kind === 'value' ? choice.value : undefined,
     causality,
-    // Keeps the latest expiry of the siblings, because a resolved session must still end.
+    // Keep the latest expiration time of the siblings, so that a value such as a login session still expires.
     expiry: { $case: 'keepExpiry', value: true },
     options,
   });
@@ -335,7 +335,7 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
     if (result.error !== undefined) throw new UsageError(`${editor}: ${result.error.message}`);
     if (result.status !== 0) return reject(`${editor} exited with ${result.status ?? result.signal}`);
     if (!existsSync(path)) return reject(`${editor} removed the file`);
-    // Some editors put a byte-order mark before the first marker, or save in the encoding of the system.
+    // Some editors put a byte order mark before the first marker, or save the file in the system's default encoding.
     const text = decodeText(readFileSync(path))?.replace(/^\ufeff/, '');
     if (text === undefined) return reject('the result is not valid UTF-8: set your editor to save as UTF-8');
     if (hasConflictMarkers(text, texts))

@@ -114,7 +114,8 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
 }
 
 /**
- * Creates missing buckets and roles before any record is sent, so that a rejection comes early. Throws UsageError and CallFailure.
+ * Creates missing buckets and roles before any record is sent, so that a rejected restore fails early. Throws UsageError and
+ * CallFailure.
  */
 async function prepare(
   client: ClusterClient,
@@ -128,7 +129,7 @@ async function prepare(
   const planned = await planBuckets(client, manifest, names, flags.into);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
-  // This comes before the buckets are created, because clients may take locks as soon as a bucket exists.
+  // Advance the revisions before creating the buckets, because clients may take locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
   if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
     note(

@@ -163,7 +163,7 @@ class RowLines {
 
   #line({ key, result }: ScanRow): string {
     const { group = noBytes, groupKey = noBytes, key: plainKey = noBytes } = key ?? {};
-    // Without --group, print the group before each key, so that it can't be mistaken for a key without a group.
+    // Without --group, print a grouped key after its group, so that it can't be mistaken for an ungrouped key.
     const names =
       this.#flags.groups === true
         ? [group]

@@ -159,7 +159,8 @@ function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
   let signals = 0;
   onStopSignal((signal) => {
     signals++;
-    // Under systemd, a child gets two signals: one directly and one from its parent. A parent forces a stop with SIGKILL instead.
+    // Under systemd, a child gets two signals: one from systemd and one from its parent. So a child ignores the second signal, and
+    // the parent uses SIGKILL to force a stop.
     if (signals > 1 && !exitWithParent) {
       log.warn(
         { signal },
@@ -226,7 +227,7 @@ async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: n
 
 const CAUSES_MAX = 10;
 
-/** Chooses the exit code by searching the error's causes for one that an operator can act on. */
+/** Chooses the exit code by searching the chain of causes for an error that an operator can act on. */
 export function exitCodeOf(error: Error): number {
   let at: unknown = error;
   for (let depth = 0; depth < CAUSES_MAX && at instanceof Error; depth++) {

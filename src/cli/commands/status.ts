@@ -50,8 +50,8 @@ async function status({ client, flags, terminal }: CommandRun<StatusFlags>): Pro
 }
 
 /**
- * Refreshes the status, in place on a terminal, and keeps trying if no endpoint responds. Runs forever unless a test sets `rounds`,
- * in which case it returns the last exit code.
+ * Refreshes the status periodically, even if no endpoint responds. On a terminal, redraws it in place. Runs forever unless a test
+ * sets `rounds`, in which case it returns the last exit code.
  */
 export async function watchStatus(
   client: ClusterClient,
@@ -109,7 +109,7 @@ function show(report: StatusReport, flags: ConnectionFlags, terminal: Terminal):
   return report.healthy ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** The status text has colors, so the strings in the report are escaped before it is formatted. */
+/** Escapes control characters in the report's strings. This can't be done after formatting, which adds color codes. */
 function escapedReport(report: StatusReport): StatusReport {
   return JSON.parse(JSON.stringify(report), (_, value) =>
     typeof value === 'string' ? escapeControls(value) : value,
@@ -173,7 +173,7 @@ function certificateText({ gauges }: NodeReport): string {
   return days === undefined ? '-' : `${days}d`;
 }
 
-/** This is a warning rather than an alarm, because it is normal for a cluster without TLS. */
+/** Warns about plaintext ports. This isn't an alarm, because such ports are normal for a cluster without TLS. */
 function plainTextNote(nodes: readonly NodeReport[], colors: Colors): string {
   const open = nodes.filter(({ gauges }) => (gauges['plain_ports'] ?? 0) > 0).map(({ id }) => id);
   if (open.length === 0) return '';
@@ -198,7 +198,7 @@ function comparedText({ gauges }: NodeReport): string {
   return intervalMs === undefined ? '-' : 'not yet';
 }
 
-/** Returns a line for each node that some peers don't see as up, with those peers and the first one's reason. */
+/** Returns a line for each node that some peers don't see as up. The line lists those peers and the reason that the first gave. */
 function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
   return nodes.flatMap(({ id }) => {
     const states = new Map<string, { readonly reason: string; readonly seenBy: string[] }>();

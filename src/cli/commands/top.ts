@@ -21,7 +21,7 @@ interface TopFlags extends ConnectionFlags {
 }
 
 const countDefault = 10;
-/** The most entries that a node returns. */
+/** The maximum number of entries that a node returns. */
 const askedMax = 100;
 
 type Responses = readonly NodeResponse<GetHotSpotsResponse>[];

@@ -66,7 +66,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   for await (const whole of messages) {
     const changes = whole.changes.slice(0, left);
     left -= changes.length;
-    // A truncated message keeps the previous token, so that a resumed watch receives the rest of it.
+    // If the message is truncated, keep the previous token, so that a resumed watch receives the remaining changes.
     const message =
       changes.length === whole.changes.length
         ? whole

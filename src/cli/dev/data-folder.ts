@@ -8,7 +8,7 @@ import { isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
 
 const folderDefault = './.kindred/dev';
 
-/** The settings that the directory was created with. A different node count or engine would not find the data. */
+/** The settings that the directory was created with. A cluster with a different node count or engine would not find the data. */
 interface Made {
   readonly nodes: number;
   readonly engine: string;
@@ -57,7 +57,9 @@ export class DataFolder {
     }
   }
 
-  /** Creates a temporary directory. Its name includes the process ID, so that a later run can clean up after a killed one. */
+  /**
+   * Creates a temporary directory. Its name includes the process ID, so that a later run can clean up if this process is killed.
+   */
   static openEphemeral(made: Made): DataFolder {
     const base = tmpdir();
     try {

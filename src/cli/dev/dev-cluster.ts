@@ -1,6 +1,6 @@
 /**
- * Runs the nodes of a development cluster as separate processes, so that `kill -9` is a real crash. They never outlive this
- * process: however it exits, the IPC channel closes and they stop.
+ * Runs the nodes of a development cluster as separate processes, so that `kill -9` is a real crash. The nodes never outlive this
+ * process, because they stop when their IPC channel closes.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -195,8 +195,8 @@ export function childEnvironment(
 }
 
 /**
- * Returns true if a server accepts connections on the port. If none does and the port is in the kernel's ephemeral range, a socket
- * can connect to itself. Closing that socket normally would block the port for a minute, so the probe resets it.
+ * Returns true if a server accepts connections on the port. If no server is listening and the port is in the kernel's ephemeral
+ * range, the probe socket can connect to itself. A normal close would then block the port for a minute, so the socket is reset.
  */
 function isListening(host: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {

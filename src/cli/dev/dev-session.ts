@@ -135,7 +135,7 @@ class DevSession {
       onBrokenConnection: ({ message }) => this.say(`connection error: ${message}`),
       onBug: (error) => this.say(`stopping the cluster after an internal error: ${inspect(error)}`),
     });
-    // Leave no node running, however this process exits.
+    // Make sure that no node keeps running, no matter how this process exits.
     process.once('exit', () => {
       this.cluster.killAllNow();
       if (this.flags.ephemeral === true) this.removeFolder();
@@ -189,8 +189,8 @@ class DevSession {
   private async startNode(id: string): Promise<void> {
     if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
     await this.certificates?.issue(id);
-    // With seeds, a founding node takes members and buckets from its stored map, and doesn't warn that they differ from its flags.
-    // The warning is useful only if the user has set them.
+    // A founding node that is given seeds takes the members and buckets from its stored map, and doesn't warn if they differ from
+    // its flags. That warning is useful only if the user has set those flags.
     const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
     const joins =
       numberOf(id) > this.flags.nodes ||
@@ -238,7 +238,8 @@ class DevSession {
       this.say(colors.red(`all nodes have ended`));
       if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
     } else if (!this.announced && exitCode !== SERVER_EXIT.ok) {
-      // A node that can't start needs fixing. Exit code 0 is different: an interrupted removal has finished.
+      // If a node can't start, the user has to fix it. Exit code 0 isn't a failure: it means that an interrupted removal has
+      // finished.
       this.stop(unexpectedExitCode(exitCode));
     }
   }

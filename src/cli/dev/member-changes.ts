@@ -1,4 +1,4 @@
-/** The prompt's `add`, `remove` and `replace` commands, which automate an operator's steps with `kindred cluster`. */
+/** The prompt's `add`, `remove` and `replace` commands. They automate the `kindred cluster` steps that an operator would run. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
@@ -56,7 +56,8 @@ export class MemberChanges {
   /** Starts a node that waits to be added. Returns `undefined` if the node exits, in which case its log shows why. */
   async #startNode(): Promise<string | undefined> {
     const { cluster, folder, client, say, giveUp } = this.#parts;
-    // Nodes that were started manually use up IDs, too. The call also fails early if the prompt lacks permission.
+    // Ask the cluster for its members, because manually started nodes also use up IDs. This call also fails early if the prompt
+    // lacks permission.
     const known = await client.withClient(askClusterStatus);
     const id = folder.createNode(known.members.map((member) => member.id));
     await this.#parts.startNode(id);

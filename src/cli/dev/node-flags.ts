@@ -20,7 +20,7 @@ export const HOST = '127.0.0.1';
 /** How long a stopping node may take to finish its requests. */
 const DRAIN_MS = 3000;
 
-/** Returns the `kindred server` flags for one node. It fetches the current members from `seeds`. */
+/** Returns the `kindred server` flags for one node. The node fetches the current members from `seeds`. */
 export function serverFlagsOf(
   flags: DevFlags,
   node: NodePorts,

@@ -9,7 +9,7 @@ export interface NodePorts {
 
 /** The offset from client ports to peer ports, and from peer ports to HTTP ports. */
 const STEP = 100;
-/** The limit keeps the client, peer and HTTP port ranges apart. */
+/** The maximum number of nodes. It keeps the client, peer and HTTP port ranges from overlapping. */
 export const NODES_MAX = 50;
 
 /** `n1` gets base, base + 100 and base + 200. Each later node's ports are one higher. */

@@ -63,7 +63,7 @@ export class PromptClient {
     await written;
   }
 
-  /** Calls `use` with a client of the nodes that are ready. */
+  /** Calls `use` with a client that connects to the nodes that are ready. */
   async withClient<Result>(use: (client: ClusterClient) => Promise<Result>): Promise<Result> {
     const { endpoints, tls, token } = await connectionSettings({ endpoint: [] }, this.#environment());
     const client = new ClusterClient(endpoints, { timeoutMs: callMs, tls, token });

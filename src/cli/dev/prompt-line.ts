@@ -9,7 +9,7 @@ export const CLIENT_COMMANDS: readonly string[] = [
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\' };
 
 /**
- * Splits a line into words. Quotes group a word only at its start, so JSON such as `{"a":1}` keeps its quotes. Double quotes support
+ * Splits a line into words. A quote is special only at the start of a word, so `{"a":1}` keeps its quotes. Double quotes support
  * `\"`, `\\`, `\n`, `\r` and `\t`. A leading `kindred` or `npx kindred` is dropped. Throws UsageError.
  */
 export function promptWords(line: string): string[] {

@@ -1,6 +1,6 @@
 /**
- * Decides which nodes `kindred dev` starts, based on the newest cluster map in their data directories. This works however the
- * membership was changed, and whether or not the change finished.
+ * Decides which nodes `kindred dev` starts, based on the newest cluster map in their data directories. This works no matter how the
+ * membership was changed, and even if the change didn't finish.
  */
 
 import { existsSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * A backup directory holds a manifest, `backup.json`, and files that are each a complete export. The manifest is rewritten after
- * each file, so an interrupted backup resumes after the last one.
+ * each file, so an interrupted backup resumes after the last completed file.
  */
 
 import { open, readFile, rename, stat } from 'node:fs/promises';
@@ -40,7 +40,9 @@ export interface BackupManifest {
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
   /** The version of a cluster map at least as new as `configuration`. */
   readonly mapNumber?: number;
-  /** A restore advances the revisions of linearizable keys past this one. Backups of release 0.2.0 lack it. */
+  /**
+   * A recent revision of the source cluster. A restore advances linearizable keys past it. Absent in backups from release 0.2.0.
+   */
   readonly recentRevision?: number;
   /** Roles, identities and quotas, without tokens. Null if the caller lacked permission to read them. */
   readonly access: unknown;

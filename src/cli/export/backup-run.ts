@@ -28,7 +28,7 @@ export interface BackupOptions {
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
 
-/** The name prefix of the directory that keeps the old files of buckets that start over. */
+/** The name prefix of the directory that holds a bucket's old files when the backup of that bucket starts over. */
 const earlierPrefix = 'earlier-';
 /** The approximate uncompressed size of a file. */
 const fileBytes = 256 * 1024 * 1024;
@@ -69,7 +69,7 @@ export async function openBackup(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
     );
   const names = configuration.buckets.map(({ name }) => name);
-  // A bucket may have been deleted and created again under any newer map. Only "default" can't be deleted.
+  // If the map has changed, any bucket may have been deleted and re-created, except for "default", which can't be deleted.
   const isSameBucket = (name: string): boolean => mapNumber === found?.mapNumber || name === 'default';
   const { buckets, obsolete } = bucketsToSave(found, names, isSameBucket, note);
   const manifest: BackupManifest = {
@@ -91,7 +91,10 @@ export async function openBackup(
   return manifest;
 }
 
-/** Carries over an interrupted backup's progress where it is still valid. `obsolete` lists the files of buckets that start over. */
+/**
+ * Carries over an interrupted backup's progress where it is still valid. `obsolete` lists the files of the buckets that must be
+ * backed up again from the start.
+ */
 function bucketsToSave(
   found: BackupManifest | undefined,
   names: readonly string[],

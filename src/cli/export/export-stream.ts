@@ -35,7 +35,7 @@ const wireType = 7;
 /** The gRPC status code. */
 const unauthenticated = 16;
 
-/** A vanished machine neither rejects nor closes a connection, so only timeouts detect it. */
+/** A machine that has disappeared neither rejects nor closes connections, so only a timeout can detect the failure. */
 const defaultTimeouts = { timeoutMs: 10_000, keepaliveMs: 10_000 };
 
 const { export: exportMethod, import: importMethod } = ExportServiceDefinition.methods;
@@ -96,7 +96,7 @@ export class ExportNode {
     this.#client = client.withTimeouts(timeouts);
   }
 
-  /** Connects ahead of a write stream. */
+  /** Connects before a write stream is opened. */
   connect(stop: AbortSignal): Promise<void> {
     return this.#client.connect(this.endpoint, stop).catch(rethrowAsUnknown);
   }
@@ -145,7 +145,7 @@ export class ExportNode {
   }
 }
 
-/** A failure to connect doesn't mean that the import wrote nothing, because earlier streams may have. */
+/** Gives a connection failure an unknown outcome, because earlier streams of the import may have written records. */
 function rethrowAsUnknown(error: unknown): never {
   throw error instanceof CallFailure && error.reason === 'CONNECTION' ? error.afterUnknown() : error;
 }
@@ -195,7 +195,7 @@ function resultsOf(bytes: Uint8Array): PipelineResponse {
     }
     const length = reader.uint32();
     const start = reader.pos;
-    // The ID comes first unless it is 0, and a status would precede the put.
+    // The ID is the first field unless it is 0, and a status would be encoded before the put response.
     const id = length > 0 && reader.uint32() === idTag ? reader.uint32() : undefined;
     const isPut = id !== undefined && bytes[reader.pos] === putTag;
     reader.pos = start + length;

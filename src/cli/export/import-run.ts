@@ -18,12 +18,12 @@ export interface ImportTotals {
   merged: number;
   /** Merged records that the cluster already had. */
   contained: number;
-  /** Linearizable keys that kept a different existing value. */
+  /** The number of linearizable keys that already had a different value and kept it. */
   kept: number;
   failed: number;
   /** The messages of the first few failures. */
   readonly failures: string[];
-  /** The number of records from the start of the input that are finished. */
+  /** The number of consecutive records, from the start of the input, that have been processed. */
   done: number;
 }
 
@@ -56,7 +56,7 @@ const chunkRecordsMax = 500;
 const chunkBytes = 512 * 1024;
 /** A larger record is sent in pieces of this size. */
 const pieceBytes = 3 * 1024 * 1024;
-/** The node processes one message while the next is in flight. */
+/** The maximum number of unacknowledged messages. With two, the node processes one while the next is in flight. */
 const unansweredMax = 2;
 const failuresShownMax = 10;
 
@@ -75,7 +75,7 @@ export class ImportRun {
   readonly #waiting: Chunk[] = [];
   /** The line counts of chunks that finished out of order, by chunk number. */
   readonly #doneAhead = new Map<number, number>();
-  /** Aborted on completion, or on an error that every node would return, to stop waiting for unresponsive nodes. */
+  /** Stops the wait for unresponsive nodes. Aborted when the import completes, or on an error that every node would return. */
   readonly #end = new AbortController();
   /** Combines `#end` with the caller's signal. */
   readonly #over: AbortSignal;
@@ -191,7 +191,10 @@ export class ImportRun {
     }
   }
 
-  /** Records a chunk's results. Requeues and returns transient failures, and throws one that would affect all records. */
+  /**
+   * Records a chunk's results. Requeues the records that had a transient failure, and returns that failure. Throws a failure that
+   * would affect all records.
+   */
   #take(
     chunk: Chunk,
     { merged, contained, kept, failures }: ImportResponse,

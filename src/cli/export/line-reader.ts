@@ -6,7 +6,7 @@ import { createGunzip } from 'node:zlib';
 import { encodingOf } from '../../config/text-encoding.ts';
 import { UsageError } from '../output/terminal.ts';
 
-/** Longer than any record: four times 8 MiB in base64. */
+/** The maximum line length. It exceeds the largest record, which is four times 8 MiB, encoded in base64. */
 const lineBytesMax = 128 * 1024 * 1024;
 const lineFeed = 10;
 const carriageReturn = 13;
@@ -65,7 +65,7 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
     return decoded.replace(/^\uFEFF/, '');
   };
   for await (const chunk of inUtf8(await decompressed(input))) {
-    // CR ends a line too. The empty line between CR and LF is dropped like any other.
+    // CR also ends a line. CRLF therefore produces an empty line, which is dropped like any other empty line.
     for (let at = chunk.indexOf(carriageReturn); at >= 0; at = chunk.indexOf(carriageReturn, at))
       chunk[at] = lineFeed;
     let from = 0;

@@ -26,7 +26,9 @@ export function standardOutput(terminal: Terminal): LineOutput {
 /** At a higher level, compression would take longer than the export. */
 const compression = { level: 1 };
 
-/** Truncates the file to `keepBytes` and appends to it. Without `keepBytes`, the file must not exist. Throws UsageError. */
+/**
+ * Opens a file for appending, after truncating it to `keepBytes`. Without `keepBytes`, the file must not exist. Throws UsageError.
+ */
 export async function fileOutput(path: string, keepBytes: number | undefined): Promise<LineOutput> {
   try {
     if (keepBytes === undefined) await (await open(path, 'wx')).close();

@@ -54,8 +54,8 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
 }
 
 /**
- * Makes the cluster skip the revisions and fencing tokens that the backup's cluster has used. Resolves with false if the node runs
- * a release that can't. Throws CallFailure.
+ * Makes the cluster skip the revisions and fencing tokens that the source cluster had used. Resolves with false if the node's
+ * release doesn't support this. Throws CallFailure.
  */
 export async function advanceRevisions(
   client: ClusterClient,
@@ -97,8 +97,8 @@ export function bucketImport(
 }
 
 /**
- * Restores the backup's roles, identities and quotas. Returns `kept` if the cluster has its own or the backup has none, and
- * `refused` if the caller lacks permission. Throws CallFailure.
+ * Restores the backup's roles, identities and quotas. Returns `kept` if the cluster already has roles or identities, or if the
+ * backup has nothing to restore. Returns `refused` if the caller lacks permission. Throws CallFailure.
  */
 export async function restoreAccess(
   client: ClusterClient,

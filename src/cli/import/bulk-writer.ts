@@ -1,8 +1,8 @@
 /**
  * Writes entries through a Pipeline stream, at the consistency level and durability of their bucket.
  *
- * All entries go through one endpoint, and the next endpoint takes over if it fails. Entries with the same key are sent one after
- * the other, so the last one in the file wins and no siblings arise.
+ * All entries go through one endpoint. If it fails, the next endpoint takes over. Entries with the same key are sent one at a time,
+ * so the last entry in the file wins and no siblings are created.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -27,7 +27,7 @@ import { WriteQueue } from './write-queue.ts';
 export interface WriteTarget {
   readonly bucket: string;
   readonly blind: BlindWrite;
-  /** For entries that have no expiration time of their own. */
+  /** The TTL for entries that have no expiration time of their own. */
   readonly ttlMs: number | undefined;
   /**
    * True if every write carries a request ID. Without one, a write whose outcome is unknown is retried by reading the key first, so
@@ -40,7 +40,7 @@ export interface WriteTarget {
   readonly hash: Hash64;
 }
 
-/** `kept`: the key already had a value, which wasn't replaced. A CallFailure concerns only this entry. */
+/** `kept` means that the key already had a value, which wasn't replaced. A CallFailure applies only to this entry. */
 export type WriteOutcome = 'written' | 'kept' | CallFailure;
 
 interface Write {
@@ -58,7 +58,7 @@ interface Write {
   isReading: boolean;
 }
 
-/** Twice what a node processes at once, so that it never waits for the next message. */
+/** The maximum number of writes in flight. It is twice what a node processes at once, so that the node is never idle. */
 const sentMax = 2048;
 /** The maximum number of unfinished writes, sent or not. This is also the size of a sorted block. */
 const openMax = 32 * 1024;
@@ -89,7 +89,10 @@ class Change {
 }
 
 export class BulkWriter {
-  /** The number of writes retried without a request ID whose first attempt may be on a replica that couldn't be read. */
+  /**
+   * The number of writes that may have left a sibling. They were retried without a request ID, and the first attempt may be stored
+   * on a replica that couldn't be read.
+   */
   possibleSiblings = 0;
   readonly #client: ClusterClient;
   readonly #target: WriteTarget;
@@ -138,7 +141,8 @@ export class BulkWriter {
     const write: Write = {
       entry,
       name,
-      // Sibling writes stay in file order. Otherwise a resumed import would repeat part of a block and add duplicates.
+      // Writes that add siblings stay in file order. Otherwise, a resumed import would resend part of a block and create
+      // duplicates.
       position: blind === BlindWrite.BLIND_WRITE_ADD_SIBLING ? 0 : tokenOf(hash, recordKey).high,
       onEnd,
       next: undefined,
@@ -172,7 +176,7 @@ export class BulkWriter {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Sends nothing more, and stops when the writes in flight have ended. */
+  /** Stops sending new writes. The writer stops once the writes in flight have completed. */
   stopSending(): void {
     this.#isSending = false;
   }
@@ -193,7 +197,7 @@ export class BulkWriter {
     }
   }
 
-  /** Uses one stream until it ends. Returns a failure after which another stream may succeed. */
+  /** Sends writes on one stream until it ends. Returns the failure if it is worth retrying on another stream. */
   async #stream(endpoint: string): Promise<CallFailure | undefined> {
     const node = new ExportNode(this.#client, endpoint);
     const sent = new RenewedMap<number, Write>();
@@ -336,7 +340,7 @@ function secondsOf(ms: number): { seconds: number; nanos: number } {
 
 let randomPool: Buffer = Buffer.alloc(0);
 
-/** Draws random bytes for many IDs at once, because each call costs more than parsing a row. */
+/** Returns a new request ID. Random bytes are generated in bulk, because one `randomBytes` call costs more than parsing a row. */
 function newRequestId(): Uint8Array {
   if (randomPool.length === 0) randomPool = randomBytes(16 * 1024);
   const id = randomPool.subarray(0, 16);

@@ -6,7 +6,7 @@ import { type Input, lineBreakOf } from './input-text.ts';
 import { type BadRow, type Field, findName, type Note, namesText, type Row, rowLengthMax } from './row.ts';
 
 export interface CsvOptions {
-  /** Detected by default. */
+  /** The cell delimiter. By default, it is detected automatically. */
   readonly delimiter: string | undefined;
   /** The line with the column names, or 0 if there is none. Default: the first line that has a key column. */
   readonly headerLine: number | undefined;
@@ -27,12 +27,12 @@ interface Layout {
   readonly delimiter: string;
   /** The header, or the first row of a file without one. */
   readonly first: Cells;
-  /** The rows above the header that aren't empty. */
+  /** The nonempty rows above the header. */
   readonly above: readonly Cells[];
 }
 
 const delimiters = [',', ';', '\t', '|'];
-/** How many rows may precede a header that is found automatically. */
+/** The maximum number of rows that may precede an automatically detected header. */
 const titleRowsMax = 20;
 /** Excel's delimiter hint, and the type line of Windows PowerShell's Export-Csv. */
 const directive = /^"?(sep=|#TYPE )/i;
@@ -234,7 +234,7 @@ function findLayout({ name, head, isComplete }: Input, options: CsvOptions, usua
     const matching = rows.slice(index).filter(({ cells }) => cells.length === first.cells.length).length;
     return [{ delimiter, first, above: rows.slice(0, index), score: first.cells.length > 1 ? matching : 0 }];
   });
-  // Commas and semicolons are common inside the cells of a TSV file, so they count only if it has no tabs.
+  // Commas and semicolons are common inside the cells of a TSV file, so they are considered only if the file has no tabs.
   const tabbed = candidates.find(
     ({ delimiter, score }) => usual === '\t' && delimiter === usual && score > 0,
   );

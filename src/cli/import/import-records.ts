@@ -46,7 +46,7 @@ export async function importRecords(
     await importRun.run();
   } catch (error) {
     if (!(error instanceof IncompleteExport)) {
-      // Resuming skips rejected records, so they must be reported now. With --json, the error document lists them.
+      // A resumed import skips rejected records, so they must be reported now. With --json, the error document lists them.
       printTotals(run, totals);
       printResumeCommand(run, totals, files);
       throw error;

@@ -24,11 +24,11 @@ export interface RowSources {
   readonly firstIndex: number;
 }
 
-/** A dry run prints every bad row, unless the output is JSON. */
+/** The maximum number of bad rows to print. A dry run prints all of them, unless the output is JSON. */
 const badRowsShown = 20;
 const previewRows = 3;
 const valueBytesMax = 1024 * 1024;
-/** After Ctrl-C, the rows that were read get this long to be written. Then the writes in flight get as long again. */
+/** After Ctrl-C, how long to keep writing the rows that were already read. The same limit then applies to the writes in flight. */
 const drainMsMax = 3_000;
 
 /** Returns the exit code. Throws UsageError and CallFailure. */

@@ -23,7 +23,7 @@ export interface Input {
 
 /** Format detection sees at least this many characters. */
 const headLength = 64 * 1024;
-/** The sample grows to this size while the first line continues, to distinguish a long row from a one-line document. */
+/** The sample grows up to this size until the first line ends, to distinguish a long row from a one-line document. */
 const longHeadLength = 4 * 1024 * 1024;
 const signatureBytes = 8;
 

@@ -25,7 +25,7 @@ export class JsonRow implements Row {
     return [...this.#members.keys()];
   }
 
-  /** A name with dots reaches into nested objects, unless a member has exactly that name. */
+  /** A dotted name selects a field of a nested object, unless a member has exactly that name. */
   field(name: string): Field | undefined {
     this.#members ??= membersOf(this.#json);
     let json = this.#members.get(name);
@@ -111,7 +111,7 @@ export async function* jsonDocuments(input: Input, shape: JsonShape, makeRow: Ro
       batch = [];
     }
   } catch (error) {
-    // The rows before a syntax error are imported, however the input was split into chunks.
+    // Import the rows that precede a syntax error, no matter how the input was split into chunks.
     yield batch;
     throw error;
   }

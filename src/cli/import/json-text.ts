@@ -161,7 +161,7 @@ export class JsonReader {
     return text;
   }
 
-  /** Doubles the unconsumed text, so that rescanning a long value takes linear time overall. */
+  /** Reads until the unconsumed text has doubled in length, so that rescanning a long value takes linear time overall. */
   async #readMore(): Promise<boolean> {
     const left = this.#text.length - this.#at;
     if (left > rowLengthMax)

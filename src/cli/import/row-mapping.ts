@@ -27,7 +27,7 @@ export interface Entry {
   readonly expiresMs: number | undefined;
 }
 
-/** The key is the first of these fields that the first row has, unless an option chooses it. */
+/** The default key fields. Unless an option selects the key, the first of these that appears in the first row is used. */
 const usualKeys = ['key', 'id', '_id', 'keyBase64'];
 /** The fields that `kindred export --format jsonl` writes. */
 const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
@@ -60,7 +60,7 @@ export class RowMapping {
   readonly #isPlain: boolean;
   readonly #contentType: string | undefined;
   readonly #valueBytesMax: number;
-  /** The rows of a CSV file share one array of names, so it is checked only once. */
+  /** The field names that were checked last. The rows of a CSV file share one array of names, so it is checked only once. */
   #checkedNames: readonly string[] | undefined;
 
   /** Throws UsageError if no field of the first row can be the key. */

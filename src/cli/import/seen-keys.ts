@@ -4,7 +4,10 @@ const slots = 2 ** 21;
 /** Keys beyond this limit are checked but not remembered. */
 export const SEEN_KEYS_MAX = 1_500_000;
 
-/** A hash table of 64-bit fingerprints with linear probing. It takes 16 MiB, and only affects what is reported. */
+/**
+ * A hash table of 64-bit fingerprints with linear probing. It takes 16 MiB. It is used only for reporting, so collisions are
+ * harmless.
+ */
 export class SeenKeys {
   readonly #table = new Int32Array(2 * slots);
   #size = 0;

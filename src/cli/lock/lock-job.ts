@@ -31,12 +31,12 @@ export async function runWhileHeld(
   const graceMs = lease.ttlMs * GRACE;
   const tree = new ProcessTree(process.pid, watchdog.marker);
   let pid: number | undefined;
-  // The watchdog acts half a grace period after this process would have, and both send SIGKILL at the same time.
+  // The watchdog sends SIGTERM half a grace period later than this process would. Both send SIGKILL at the same time.
   const arm = (killAtMs = lease.expiresAtMs - graceMs): void =>
     watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
 
   arm();
-  // The handlers come first, because a signal may arrive as soon as the job runs.
+  // Install the handlers first, because a signal may arrive as soon as the job starts.
   const signals = forwardSignals(() => child, tree);
   const child: ChildProcess = spawn(command, args, { stdio: 'inherit', env });
   pid = child.pid;

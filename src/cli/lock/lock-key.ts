@@ -15,7 +15,7 @@ import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { ClusterClient, Node } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 
-/** The fraction of a lease's lifetime that a touch may take, and that the job gets to stop. */
+/** The fraction of a lease's lifetime that is allowed for a touch, and also for the job to stop. */
 export const GRACE = 0.1;
 /** Keeps the timeout of a very long lease within the range of a timer. */
 const touchMsMax = 12 * 3_600_000;

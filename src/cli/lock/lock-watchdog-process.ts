@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { systemMonotonicMs, type WatchdogOrder } from './lock-watchdog.ts';
 import { ProcessTree } from './process-tree.ts';
 
-/** Node fires a longer timer immediately. */
+/** The longest timer delay. Node fires a timer with a longer delay immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 // With its own name, the watchdog survives a `killall node` that ends `kindred lock`.
@@ -31,7 +31,7 @@ async function stopJob(reason: string): Promise<void> {
     tree.signal('SIGTERM');
     await tree.ended(order.killAtMs - systemMonotonicMs());
     tree.kill();
-    // This comes last because the write can block.
+    // Report only after stopping the job, because the write can block.
     process.stderr.write(`error: ${reason}, so its command was stopped\n`);
   }
   process.exit(0);

@@ -23,7 +23,7 @@ export function systemMonotonicMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** A source file in a checkout, and an entry point of the bundle in a package. */
+/** The path of the watchdog program: a source file in a checkout, or a bundle entry point in the published package. */
 const program = fileURLToPath(new URL(`lock-watchdog-process${extname(import.meta.url)}`, import.meta.url));
 
 export class Watchdog {
@@ -49,13 +49,13 @@ export class Watchdog {
 
   /** Sets the deadlines, which are on the `performance.now()` clock. */
   arm({ pid, terminateAtMs, killAtMs }: WatchdogOrder): void {
-    // In this order, a pause between the two readings makes the deadlines earlier rather than later.
+    // Read the clocks in this order, so that a pause between the two readings makes the deadlines earlier rather than later.
     const offsetMs = systemMonotonicMs() - performance.now();
     this.#order = { pid, terminateAtMs: terminateAtMs + offsetMs, killAtMs: killAtMs + offsetMs };
     this.#send();
   }
 
-  /** Whether the deadline has passed, so that the watchdog may have signaled the job. */
+  /** True if the deadline has passed, in which case the watchdog may have signaled the job. */
   get hasExpired(): boolean {
     return this.#order !== undefined && systemMonotonicMs() >= this.#order.terminateAtMs;
   }
@@ -66,14 +66,14 @@ export class Watchdog {
     this.#process?.kill('SIGKILL');
   }
 
-  /** Ends the watchdog. Unless it was disarmed, it stops the job first. */
+  /** Ends the watchdog. Unless it was disarmed, the watchdog stops the job before it exits. */
   close(): void {
     this.#isClosed = true;
     this.#process?.stdin?.end();
   }
 
   #spawn(): ChildProcess {
-    // In its own session, the watchdog doesn't receive the signals for this process group, such as Ctrl-Z.
+    // The watchdog runs in its own session, so it doesn't receive signals that are sent to this process group, such as Ctrl-Z.
     const child = spawn(process.execPath, [program, String(process.pid), this.marker], {
       detached: true,
       stdio: ['pipe', 'pipe', 'inherit'],

@@ -26,8 +26,8 @@ export class ProcessTree {
   readonly #signaled = new Set<number>();
 
   /**
-   * `ownerPid` is the process that starts the root with the environment variable `marker`. On Linux, that variable identifies
-   * descendants whose parent has already exited.
+   * `ownerPid` is the process that starts the root process and sets the environment variable `marker` for it. On Linux, that
+   * variable identifies descendants whose parent has already exited.
    */
   constructor(ownerPid: number, marker: string) {
     this.#marker = `${marker}=`;
@@ -104,13 +104,15 @@ export class ProcessTree {
   }
 }
 
-/** Leaves out zombies, which stay listed forever in a container whose process 1 doesn't reap them. */
+/**
+ * Lists the running processes. Zombies are omitted, because they stay listed forever in a container whose PID 1 doesn't reap them.
+ */
 function runningProcesses(): ReadonlyMap<number, ProcessEntry> {
   const entries = process.platform === 'linux' ? entriesOfProc() : entriesOfPs();
   return new Map(entries.map((entry) => [entry.pid, entry]));
 }
 
-/** Small container images don't have ps. */
+/** Reads the processes from /proc, because small container images don't have ps. */
 function entriesOfProc(): readonly ProcessEntry[] {
   return readdirSync('/proc').flatMap((name) => {
     const pid = Number(name);
@@ -129,7 +131,7 @@ function readProc(pid: number, file: string): string | undefined {
   }
 }
 
-/** The process group takes the place of the session, which ps on macOS doesn't report. */
+/** Reads the processes from ps. On macOS, ps doesn't report the session, so the process group is used instead. */
 function entriesOfPs(): readonly ProcessEntry[] {
   const columns = ['pid=', 'state=', 'ppid=', 'pgid=', 'lstart='].flatMap((column) => ['-o', column]);
   const env = { PATH: '/bin:/usr/bin', LC_ALL: 'C', TZ: 'UTC' };

@@ -52,7 +52,9 @@ export interface PeerReport {
 
 /** The maximum number of concurrent calls. */
 const concurrentCallsMax = 16;
-/** Above this size, the report lists only peers that aren't up, because the full matrix grows quadratically. */
+/**
+ * In clusters with more nodes than this, the report lists only peers that aren't up, because the full matrix grows quadratically.
+ */
 const allPeersMax = 64;
 const askMs = 2000;
 
@@ -60,8 +62,8 @@ const askMs = 2000;
 const slowMs = 700;
 
 /**
- * Gets the members from one node, then queries every member. Throws CallFailure if no endpoint responds. If it takes long, calls
- * `onSlow` with the nodes that haven't responded yet, and with an empty list at the end.
+ * Gets the members from one node, then queries every member. Throws CallFailure if no endpoint responds. If the queries are slow,
+ * calls `onSlow` with the nodes that haven't responded yet, and again with an empty list at the end.
  */
 export async function clusterStatus(
   client: ClusterClient,

@@ -137,7 +137,7 @@ function silentText(member: ClusterMember, status: ClusterStatus, flags: Repeate
 
 /** Returns the `kindred cluster` command that continues without a member, or undefined if a replacement must be started first. */
 function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
-  // A cleanup step accepts no plans. There, `abort --lost` only stops waiting for the node.
+  // No plan is accepted during the cleanup phase. In that phase, `abort --lost` only stops waiting for the node.
   const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
   if (
     state === MemberState.MEMBER_STATE_JOINING ||

@@ -118,7 +118,9 @@ function messageText(failure: CallFailure): string {
     : `${flag}${failure.message.slice(field.length)}`;
 }
 
-/** Names the argument to correct. Other fields mean nothing on the command line, and their messages carry their own advice. */
+/**
+ * Names the argument to correct. Returns undefined for fields that have no command-line equivalent, whose messages include advice.
+ */
 function correctionOf({ detail }: CallFailure): string | undefined {
   const flag = FLAG_OF_FIELD.get(detail?.field ?? '');
   return flag === undefined ? undefined : `correct ${flag}`;
@@ -240,7 +242,7 @@ function connectionAdvice(failure: CallFailure): string | undefined {
   return `is a node running at ${failure.endpoint}? Start one (kindred dev), or choose other nodes with --endpoint host:port,host:port`;
 }
 
-/** A retry fails the same way after these codes. Their messages say what to do. */
+/** The status codes for which a retry would fail in the same way. Their messages already say what to do. */
 const PERMANENT_CODES =
   /^(FAILED_PRECONDITION|UNAUTHENTICATED|PERMISSION_DENIED|NOT_FOUND|INVALID_ARGUMENT)$/;
 

@@ -86,7 +86,7 @@ export function siblingTable(
   const style = { head: [], border: [] };
   const sideBySide = each >= SIBLING_COLUMNS_MIN;
   const width = sideBySide ? Math.min(each, 60) : Math.max(columns - labelColumns - 3, SIBLING_COLUMNS_MIN);
-  // A cell would wrap or truncate a long value, and a pipe or file must receive it in one piece.
+  // A table cell would wrap or truncate a long value, but a pipe or file must receive the value intact.
   if (!outIsTerminal && versions.some((version) => bodyPreview(version).length > width - 2)) {
     const rows = versions.map((version, index) => [`[${index + 1}]`, ...fields(version)]);
     return paragraphs(['', ...labels], rows);

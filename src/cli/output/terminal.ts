@@ -1,4 +1,4 @@
-/** The terminal of a command. Commands print only through it, so that tests can pass in another one. */
+/** The terminal of a command. Commands print only through this interface, so that tests can substitute a fake. */
 
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
@@ -39,7 +39,7 @@ export function processTerminal(): Terminal {
   };
 }
 
-/** Wraps a terminal so that keys, names and messages from other users can't send it commands. Every command prints through this. */
+/** Wraps a terminal so that other users' keys, names and messages can't inject escape sequences. All commands use this wrapper. */
 export function escapingTerminal(terminal: Terminal): Terminal {
   return {
     get stdin() {

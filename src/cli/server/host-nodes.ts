@@ -1,6 +1,6 @@
 /**
- * Runs several nodes on one host, each in its own process, to use many cores even though a node has one JavaScript thread. The
- * nodes share a zone, so that no key has two replicas on this host.
+ * Runs several nodes on one host, each in its own process. This makes use of multiple cores, because each node has only one
+ * JavaScript thread. The nodes share a zone, so that no key has two replicas on this host.
  */
 
 import { existsSync } from 'node:fs';
@@ -25,7 +25,7 @@ const RESTART_MS_MIN = 1_000;
 const RESTART_MS_MAX = 30_000;
 /** The backoff resets after a node has run for this long. */
 const SETTLED_MS = 60_000;
-/** How long the host batches counts of lost log lines before it sends them to the nodes for their metrics. */
+/** How long the host accumulates counts of lost log lines before it reports them to the nodes, which expose them as a metric. */
 const LINES_LOST_MS = 1_000;
 /** The time after the drain deadline before a node is killed. */
 const STOP_GRACE_MS = 10_000;

@@ -89,7 +89,7 @@ export function loadConfig(
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
 ): { readonly config: Config; readonly warnings: readonly string[] } {
-  // `--config "$FILE"` with a variable that was never set must not start a node with defaults.
+  // If `--config "$FILE"` is used with an unset variable, don't start a node with the default settings.
   if (flags.config === '') throw new ConfigError(['--config is empty: specify a file or omit the option']);
   const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
   return parseConfig({

@@ -24,8 +24,8 @@ function ignoreErrors(stream: NodeJS.WriteStream): void {
 }
 
 /**
- * Node makes pipes nonblocking but leaves terminals blocking, so Ctrl-S would freeze the node. Files have no handle and never
- * return EAGAIN. Node has no public API for this, and it restores the descriptor's mode on exit.
+ * Makes a stream nonblocking. Node.js does this for pipes but not for terminals, so Ctrl-S would freeze the node. Files have no
+ * handle and never return EAGAIN. There is no public API for this. Node.js restores the descriptor's mode on exit.
  */
 function doNotBlock(stream: NodeJS.WriteStream): void {
   const { _handle } = stream as { _handle?: { setBlocking?(blocking: boolean): void } };

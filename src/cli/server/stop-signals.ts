@@ -5,8 +5,8 @@ const standardStreams = [0, 1, 2];
 /**
  * Calls `stop` on SIGTERM, on SIGINT, and on SIGHUP when the terminal closes. Returns a function that removes the listeners.
  *
- * A process without a terminal was started by nohup or a service manager, so it ignores SIGHUP. It can't detect nohup directly,
- * because Node resets the signal disposition at startup.
+ * A process without a terminal is assumed to run under nohup or a service manager, so it ignores SIGHUP. The process can't detect
+ * nohup directly, because Node.js resets the signal disposition at startup.
  */
 export function onStopSignal(stop: (signal: string) => void): () => void {
   const hasTerminal = standardStreams.some((fd) => isatty(fd));
