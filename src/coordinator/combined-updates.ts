@@ -47,11 +47,11 @@ interface BusyKey {
 }
 
 /**
- * Other replicas learn request IDs from the record's list of recent updates. If a batch were larger than that list, a retry through
- * another replica could be applied twice.
+ * The maximum number of updates per batch. Other replicas learn request IDs from the record's list of recent updates, so if a batch
+ * were larger than that list, a retry through another replica could be applied twice.
  */
 const batchSizeMax = updatesMax;
-/** A batch fails at its first deadline, so an update whose deadline is later by more than this is not included. */
+/** The maximum time by which an update's deadline may exceed the first update's. The whole batch fails at that first deadline. */
 const deadlineSkewMsMax = 500;
 const none: readonly never[] = [];
 
@@ -60,7 +60,7 @@ export class CombinedUpdates {
   readonly #keys = new RenewedMap<string, BusyKey>();
   readonly #storing = new SharedWait<BusyKey>((key) => {
     key.storing--;
-    // Start the next update now. Waiting for all writes could starve it, because another may always be in flight.
+    // Start the next update now. Waiting for all of the key's writes could starve it, because new writes may keep starting.
     if (key.waiting.length > 0) this.#beginNext(key);
     else this.#goOn(key);
   });
@@ -117,7 +117,7 @@ export class CombinedUpdates {
       for (const update of joined) this.#end(update).reject(error);
       throw error;
     } finally {
-      // The update may have ended before it was applied.
+      // The update may have failed before it was applied, in which case no disk write will advance the queue.
       const key = this.#keys.get(name);
       if (key !== undefined) this.#goOn(key);
     }
@@ -153,7 +153,10 @@ export class CombinedUpdates {
     return taken;
   }
 
-  /** Makes later updates wait for the disk. Requeues updates that the batch rejected, so each gets its own error later. */
+  /**
+   * Makes later updates wait until this write reaches the disk. Updates that the batch rejected are requeued, so that each one gets
+   * its own error when it runs.
+   */
   #follow(
     operation: UpdateOperation,
     others: readonly WaitingUpdate[],

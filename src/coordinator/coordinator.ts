@@ -1,8 +1,8 @@
 /**
- * Any node can coordinate any request: it places the key and sends the operation to the key's N replicas. See Dynamo (DeCandia et
- * al., 2007), section 4.5, with Riak's rule that only a replica of the key creates versions.
+ * Any node can coordinate any request: it looks up the key's N replicas and sends the operation to them. See Dynamo (DeCandia et
+ * al., 2007), section 4.5. As in Riak, only a replica of the key creates versions.
  *
- * Availability is checked before anything is sent. Any failure after that has an unknown outcome.
+ * The coordinator checks that enough replicas are up before it sends anything. A write that fails later has an unknown outcome.
  */
 
 import { mostResponses } from '../core/coordinator/consistency-level.ts';
@@ -111,7 +111,7 @@ export class Coordinator implements Coordination {
     return new HintsOnlyWrite(this.#deps, operation, { placed, fallbacks, required }).run();
   }
 
-  /** Throws OperationError if too few nodes are up, unless the write has already started. */
+  /** Plans a write. Throws OperationError if too few nodes are up, unless the write has already started. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);

@@ -1,4 +1,4 @@
-/** A node that is not a replica of a key forwards writes, at most once, to a replica, which creates the version. */
+/** Forwards a write from a node that is not a replica of the key. At most one replica processes it and creates the version. */
 
 import { invalid, OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';

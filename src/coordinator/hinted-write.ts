@@ -84,7 +84,7 @@ export class HintsOnlyWrite {
 
   #mayBegin(): boolean {
     if (this.#state === 'overdue') return false;
-    // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
+    // After a process pause, this can run before the deadline timer fires. By then the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#timer.cancel();
       this.#onDeadline();
@@ -119,7 +119,7 @@ export class HintsOnlyWrite {
     this.#response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
-  /** Sends hints to as many nodes as are still needed. Responds once the level is met or can no longer be met. */
+  /** Sends hints to as many fallback nodes as are still needed. Responds once the level is met or can no longer be met. */
   #askOthers(bytes: Uint8Array, result: WriteResult): void {
     const { fallbacks, required } = this.#plan;
     while (this.#state === 'asking' && this.#kept + this.#waiting.size < required) {

@@ -68,8 +68,9 @@ export type FoundWrite =
     };
 
 /**
- * Resolves as soon as any replica has the write. `not-seen` must wait for every replica, because a write with an unknown outcome
- * may have reached only one. It also requires that the replicas without the write meet the consistency level.
+ * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only after every replica has
+ * responded or failed, because a write with an unknown outcome may have reached only one replica. In addition, enough replicas must
+ * report not having the write to meet the consistency level.
  */
 export function findWrite(
   clients: readonly ReplicaClient[],

@@ -23,7 +23,7 @@ export type LocalRead =
       readonly kind: 'found';
       /** The stored bytes. */
       readonly record: Uint8Array;
-      /** Throws MalformedError. */
+      /** The decoded record. Accessing it may throw MalformedError. */
       readonly decoded: VersionedRecord;
       /** See `digestOfBytes`. */
       readonly digest: Digest;
@@ -31,12 +31,12 @@ export type LocalRead =
   | { readonly kind: 'absent' }
   | { readonly kind: 'damaged' };
 
-/** All methods throw EngineError, or MalformedError for an invalid record key. `merge` can reject with WrongLayoutError. */
+/** All methods can throw EngineError, or MalformedError for an invalid record key. `merge` can reject with WrongLayoutError. */
 export interface LocalRecords {
   read(recordKey: Uint8Array): LocalRead;
   /**
-   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is this store's latest
-   * watermark that was known when the hint was stored.
+   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is this store's watermark,
+   * as last known to the sender when it stored the hint.
    */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean;
   merge(
@@ -144,7 +144,7 @@ export class LocalReplica implements ReplicaClient {
     return response;
   }
 
-  /** Returns false for a key that can't be placed, because the merge will reject it. */
+  /** Returns whether a hint is outdated. Returns false for a malformed key, because the merge will reject that key anyway. */
   #isOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean {
     try {
       return this.#deps.records.isHintOutdated(recordKey, record, receiverMark);

@@ -32,7 +32,7 @@ export interface ReadReport {
 }
 
 export interface ReadResult {
-  /** Includes tombstones and expired versions. `undefined` if none of the queried replicas has a record. */
+  /** The merged record, including tombstones and expired versions, or `undefined` if no queried replica has one. */
   readonly record: VersionedRecord | undefined;
   readonly report: ReadReport;
 }
@@ -47,14 +47,14 @@ export interface WriteOperation {
   readonly deadlineMs: number;
   /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
-  /** The map version under which the write was forwarded here. It is never forwarded again under the same version. */
+  /** The sender's map version, if the write was forwarded here. A write is never forwarded twice under the same map version. */
   readonly forwardedUnder: number | undefined;
 }
 
 export interface WriteReport {
   readonly achieved: Strength;
   readonly acked: number;
-  /** The number of unreachable replicas with a durable hint at the time of the response, if hints count toward the level. */
+  /** The number of unreachable replicas whose hints were durable by the time of the response and counted toward the level. */
   readonly hinted: number;
   readonly synced: number;
   /** True if the request ID was already known, so nothing new was written. */
@@ -67,7 +67,7 @@ export type WriteResult =
   | {
       readonly kind: 'written';
       readonly dot: Dot;
-      /** Covers this write and the versions that it superseded, but not siblings that the writer has never read. */
+      /** The writer's new context. It covers this write and the versions it superseded, but not siblings the writer never read. */
       readonly context: CausalContext;
       /** The number of versions on the coordinating replica right after the write, or 0 if unknown. */
       readonly versionsHeld: number;

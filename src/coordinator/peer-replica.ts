@@ -143,7 +143,7 @@ function failureOf(outcome: RequestFailure): FailedCall {
     case 'error':
       return failed(reasonOf(outcome.error.kind));
     case 'not-sent':
-      // Retrying an oversized request can't succeed, so hints and repairs must not mistake it for an unreachable peer.
+      // An oversized request can never succeed. Report it as rejected, so that hints and repairs don't keep retrying it.
       return failed(outcome.reason === 'too-large' ? 'refused' : 'not-sent');
     case 'lost':
       return failed('lost');

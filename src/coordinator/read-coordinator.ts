@@ -30,7 +30,7 @@ export interface ReadCoordinatorDependencies extends CoordinatorParts {
 }
 
 export interface ReadCoordinatorOptions {
-  /** A read is hedged to one more replica after this multiple of the usual latency. 0 disables hedging. */
+  /** Hedges a read to one more replica once it has taken this many times the usual latency. 0 disables hedging. */
   readonly hedgeFactor: number;
   readonly hedgeMsMin: number;
   /** The probability, from 0 to 1, that a read below QUORUM is checked against all replicas afterward. */
@@ -112,7 +112,7 @@ export class ReadCoordinator {
 
   /**
    * The fast path for reads that need one response: reads the local replica without a `ReadRun` or a promise. Returns `undefined`
-   * if the local replica is not sufficient or can't be read.
+   * if the local replica alone can't satisfy the read, or if its record can't be read.
    */
   #readHere(
     operation: ReadOperation,
@@ -177,7 +177,7 @@ export class ReadCoordinator {
         bucket: operation.bucket,
         placedBy: layoutVersion,
         candidates,
-        // This read only detects corruption. To restore a record, the repair must read the other replicas afterward.
+        // This read only detects corruption. A later repair restores the record from a fresh read of the other replicas.
         restoreFrom: undefined,
         attempts,
         minContext: operation.minContext,

@@ -33,13 +33,13 @@ export interface ReadRepairOptions {
 
 export interface RepairOutcome {
   /**
-   * True if enough intact replicas responded to rule out other versions. A corrupt local record is then restored from their
-   * responses, time permitting.
+   * True if enough intact replicas responded to guarantee that no acknowledged version is missing. If the local record is corrupt,
+   * it is then restored from their responses, time permitting.
    */
   readonly restorable: boolean;
-  /** True if `restorable` is true and those replicas have no record, so writes need not wait for the corrupt one. */
+  /** True if `restorable` is true and none of those replicas has a record. A write can then discard the corrupt record. */
   readonly isLost: boolean;
-  /** True if this node has everything that a quorum of replicas had. */
+  /** True if the local record includes every version that a quorum of replicas returned. */
   readonly hasQuorum: boolean;
   /** An earlier attempt of the retried request, if a replica remembers one. */
   readonly attempt?: Dot | undefined;
@@ -100,8 +100,8 @@ export class ReadRepair {
     const restoreFrom = restoreGroupsOf(owners);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
-    // After a replica was read, it and the corrupt replica may both have acknowledged another write. A record restored from the
-    // earlier responses would lose that write, so read the replicas again once the corruption is known.
+    // A replica may acknowledge another write after responding to the first read, and the corrupt replica may have acknowledged
+    // that write too. A record restored from the first responses would lose the write, so read the replicas again.
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
@@ -116,7 +116,8 @@ export class ReadRepair {
 
   /**
    * Brings the local record up to date for a write. `isBehind` means that the record is stale rather than corrupt. In that case all
-   * replicas are queried, but slow ones are awaited only if they alone can have what the writer has seen. Never rejects.
+   * replicas are queried, but this method waits for slow replicas only if the faster ones lack a version that the writer has seen.
+   * Never rejects.
    */
   async catchUp(
     { bucket, recordKey, deadlineMs, intent }: WriteOperation,
@@ -133,7 +134,7 @@ export class ReadRepair {
     const isUp = (node: NodeId): boolean => repair.candidates.includes(node);
     let attempt: Dot | undefined;
     if (lackingGroup(groups, isUp) === undefined) {
-      // Look up the attempt first, so that the records that are read next include it.
+      // Look up the earlier attempt first, so that the records read afterward include that attempt.
       attempt = retried && (await this.#attemptAt(retried, repair));
       const attempts = [{ groups, blockingRepair: true }];
       const result = await this.#read(
@@ -177,7 +178,7 @@ export class ReadRepair {
     return found.kind === 'applied' ? found.dot : undefined;
   }
 
-  /** `moreAsked` is the number of replicas to query beyond those that the attempts require. */
+  /** Runs a read. `moreAsked` is the number of extra replicas to query beyond those that the consistency level requires. */
   #read(options: ReadRunOptions, moreAsked = 0): Promise<ReadRunResult> {
     const { env, clientOf } = this.#deps;
     return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** An in-flight read. It performs the I/O for the decisions of `ReadCore`, and decides only how long to wait. */
+/** An in-flight read. `ReadCore` decides what to fetch and repair, while this class performs the I/O and manages timeouts. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
@@ -22,7 +22,7 @@ import {
 export interface ReadRunDependencies {
   readonly env: Env;
   readonly clientOf: (node: NodeId) => ReplicaClient;
-  /** The reads that may be hedged, by hedge time. Omit this to disable hedging. */
+  /** The reads that may be hedged, ordered by when their hedge is due. Omit this to disable hedging. */
   readonly hedges?: Deadlines<ReadRun>;
   readonly onHedge: () => void;
 }
@@ -41,7 +41,7 @@ export interface ReadRunOptions {
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
-  /** The first attempt that the responses satisfy is used. */
+  /** The levels to try, in order. The read uses the first level that the responses satisfy. */
   readonly attempts: readonly ReadAttempt[];
   readonly minContext: CausalContext | undefined;
   readonly deadlineMs: number;
@@ -107,7 +107,7 @@ export class ReadRun {
     this.#execute(step);
   }
 
-  /** Uses a loop instead of recursion, because the local replica responds synchronously in the middle of a step. */
+  /** Runs the next steps. It loops instead of recursing, because the local replica responds synchronously during a step. */
   #advance(): void {
     if (this.#advancing) {
       this.#again = true;
@@ -211,8 +211,8 @@ export class ReadRun {
   }
 
   #repair(record: VersionedRecord, nodes: readonly NodeId[]): void {
-    // The process may have paused for a long time while holding the record. Replicas may since have garbage-collected a tombstone
-    // that superseded part of it (ADR 16).
+    // Don't repair after the deadline. The process may have paused for so long that the replicas have garbage-collected a tombstone
+    // that superseded part of this record (ADR 16).
     if (this.#deps.env.clock.monotonicMs() > this.#options.deadlineMs) {
       for (const node of nodes) this.#core.failed(node, 'timed-out');
       return;

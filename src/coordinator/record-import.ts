@@ -1,8 +1,9 @@
 /**
- * Merges an exported record into the key's replicas. This creates no version, so any node can do it.
+ * Merges an exported record into the key's replicas. This doesn't create a new version, so any node can do it.
  *
- * The import first reads at QUORUM, because the result depends on writes since the export (core/export/merge-imported.ts). It then
- * sends the merged record to all replicas like a write, with hints for those that miss it. Retrying is always safe.
+ * The import first reads the key at QUORUM, because the result depends on what was written since the export
+ * (core/export/merge-imported.ts). It then sends the merged record to all replicas, and stores hints for those that miss it.
+ * Retrying is always safe.
  */
 
 import { dotText } from '../core/causality/clocks.ts';
@@ -128,7 +129,7 @@ function replicate(
   const lacking = tooFewUp(groups, isUp);
   if (lacking !== undefined) throw lacking;
   const leftMs = deadlineMs - env.clock.monotonicMs();
-  // The read is too old. Replicas may since have garbage-collected a tombstone that superseded part of the record.
+  // After the deadline, the merged record is unsafe to send: a tombstone that superseded part of it may have been collected.
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
   const sync = bucket.durability !== 'buffered';

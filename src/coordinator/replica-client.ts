@@ -1,7 +1,7 @@
 /**
  * The coordinator's view of a key's replicas: which nodes they are, the order in which to query them (Dynamo, section 4.8), and one
- * client interface for local and remote replicas. Calls take callbacks instead of returning promises, because every operation makes
- * three of them.
+ * client interface for local and remote replicas. To avoid allocating a promise per replica in every operation, the calls take
+ * callbacks.
  */
 
 import type { Dot } from '../core/causality/clocks.ts';
@@ -30,7 +30,7 @@ export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
 export interface MergeOptions {
   readonly origin: MergeOrigin;
   readonly sync: boolean;
-  /** For a hint, the latest watermark of the replica's store that was known when the hint was stored. */
+  /** For a hint, the watermark of the replica's store as last known to the sender when it stored the hint. */
   readonly receiverMark?: number;
 }
 
@@ -56,7 +56,7 @@ export type MergeResponse =
       readonly kind: 'merged';
       readonly changed: boolean;
       readonly synced: boolean;
-      /** For a read repair, the replica's resulting record if it dropped a request that it knew was superseded. */
+      /** For a read repair, the replica's resulting record. Set only if the replica dropped a write that it knew was superseded. */
       readonly withoutReplaced?: Uint8Array;
     }
   | FailedCall;
@@ -70,7 +70,7 @@ export type KeepResponse = HintOutcome | FailedCall;
 
 export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
-/** `placedBy` is the map version that the caller used to place the key. A replica on another version does nothing. */
+/** `placedBy` is the map version that the caller used to place the key. A replica with a different version rejects the call. */
 export interface ReplicaClient {
   readonly node: NodeId;
   read(
@@ -88,7 +88,7 @@ export interface ReplicaClient {
     done: (response: MergeResponse) => void,
     placedBy: number,
   ): void;
-  /** Stores a durable hint for `target` on this node, which need not be a replica of the key. */
+  /** Asks the node to store a durable hint for `target`. The node need not be a replica of the key. */
   keepHint(
     target: NodeId,
     recordKey: Uint8Array,
@@ -104,7 +104,7 @@ export interface ReplicaClient {
     done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
-  /** Forwards a `kindred.v1.Operation` for this node to coordinate. The response is an encoded `OperationResult`. */
+  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
@@ -113,11 +113,11 @@ export interface ReplicaClient {
   ): void;
 }
 
-/** The local replica in its role of creating versions. */
+/** The interface through which the local replica creates new versions. */
 export interface CoordinatingReplica {
-  /** Returns a number that changes whenever the record is found corrupt, after which other replicas may restore it. */
+  /** Returns a number that changes each time the record is found to be corrupt. Other replicas may then restore it. */
   corruptionOf(recordKey: Uint8Array): number;
-  /** Resolves when `coordinate` can be called, unless another caller gets there first. Returns `undefined` if ready now. */
+  /** Returns `undefined` if `coordinate` can be called now. Otherwise, await the returned promise and call this again. */
   prepare(): Promise<void> | undefined;
   /** Creates a version and queues it for the disk. */
   coordinate(
@@ -225,7 +225,7 @@ export class PreferenceLists {
     this.#deps = dependencies;
   }
 
-  /** Looks up the bucket by name, because its N may have changed since the operation arrived. Throws OperationError. */
+  /** Places a key. The bucket is looked up by name because its replication factor may have changed. Throws OperationError. */
   place(bucket: string, recordKey: Uint8Array): Placed {
     const { hash64, layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(bucket);
@@ -291,7 +291,7 @@ export class PreferenceLists {
     return replicas.filter((node) => !this.#deps.health.isUp(node));
   }
 
-  /** Cheaper than `up`, which sorts. Writes go to all replicas, so they don't need an order. */
+  /** Counts the replicas that are up. Writes go to all replicas, so they use this instead of `up`, which also sorts. */
   countUp(replicas: readonly NodeId[]): number {
     let up = 0;
     for (const node of replicas) if (this.#deps.health.isUp(node)) up++;

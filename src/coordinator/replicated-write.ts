@@ -73,7 +73,7 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly deadlines: Deadlines<ReplicatedWrite>;
 }
 
-/** The parts of a version that the response needs. The record's many objects are dropped to reduce GC pressure. */
+/** The parts of a version that the response needs. The full record isn't kept, because its many objects add GC pressure. */
 interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
   /** See `siblingsIncluding`. */
   readonly versionsHeld: number;
@@ -95,10 +95,10 @@ type State =
   /** The version is stored locally, and the write is waiting for the other replicas. */
   | 'counting'
   | 'decided'
-  /** The caller timed out before the version was stored locally. If the version exists, it still goes to all replicas. */
+  /** The caller timed out before the version was stored locally. If the version was created, it is still replicated. */
   | 'overdue';
 
-/** The maximum number of times to store the write again if its record keeps turning out corrupt. */
+/** The maximum number of attempts to store the write again if the local record is repeatedly found to be corrupt. */
 const storeAgainTries = 4;
 /** The minimum timeout for the other replicas to store a record, even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
@@ -133,7 +133,7 @@ export class ReplicatedWrite {
   #corruption = 0;
   /** True if a replica reported a corrupt record before the version was stored locally. */
   #isCorruptEarly = false;
-  /** The replicas for which a fallback node has stored a hint or has been asked to. */
+  /** The replicas whose hint has been sent to a fallback node. */
   #fallbackTargets: Set<NodeId> | undefined;
   /** The replicas for which this node has stored a hint. */
   #left: Set<NodeId> | undefined;
@@ -166,7 +166,7 @@ export class ReplicatedWrite {
     }
     // Nothing is awaited from here until the version is queued, so the deadline and map checks below stay valid.
     if (this.#state === 'overdue') return;
-    // After a process pause, this can run before the deadline timer, and the client may have retried on another node.
+    // After a process pause, this can run before the deadline timer fires. By then the client may have retried on another node.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#deps.deadlines.delete(this);
       this.onDeadline();
@@ -207,16 +207,16 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Catches up with the other replicas and tries again. Their records replace a corrupt one: data that only this replica had is
-   * lost, and its epochs are never continued. If too few replicas respond, the corrupt record stays, because they might lack writes
-   * that this replica acknowledged. The write must see their data, so it starts from an empty record only if none has any.
+   * Catches up with the other replicas and tries again. A corrupt record is replaced with theirs, so data that only this replica
+   * had is lost and its epochs are never reused. If too few respond, the record stays corrupt, because they might lack writes that
+   * this replica acknowledged. The write starts from an empty record only if none of them has a record.
    */
   async #catchUp(isBehind: boolean): Promise<void> {
     this.#state = 'waiting';
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
-  /** Rejects with the client's error once the state that the error reports is on disk. */
+  /** Rejects with the client's error, but only after the state that caused the error is on disk. */
   async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
@@ -261,7 +261,7 @@ export class ReplicatedWrite {
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     this.#sent = { core, timeoutMs };
-    // A former replica discards its synced copy, so the current replicas must fsync theirs.
+    // If this node is no longer a replica, it will discard its fsynced copy, so the current replicas must fsync theirs.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));
     const merge = { origin: 'write', sync } as const;
     for (const node of replicas) {
@@ -328,7 +328,7 @@ export class ReplicatedWrite {
   #resend(): void {
     this.#plan = this.#deps.replan(this.#operation);
     const core = this.#send(this.#made as MadeVersion);
-    // This node has the version regardless of the map.
+    // If this node has already stored the version, its acknowledgment also counts under the new map.
     if (this.#state !== 'counting') return;
     core.acknowledged(this.#deps.self, this.#sync);
     this.#decide(core);
@@ -342,7 +342,7 @@ export class ReplicatedWrite {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // A replayed version is resent only now, because the first attempt may not have been stored earlier.
+    // For a retried request, the version is sent only at this point, because the original attempt may not have been on disk yet.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
@@ -436,12 +436,12 @@ export class ReplicatedWrite {
         this.#fallbackTargets?.delete(target);
       }
       this.#decide(core);
-      // Store a hint whether or not the replica has failed by now. A hint is harmless if the replica has the record.
+      // If the fallback node failed, store the hint locally. The hint is harmless if the replica turns out to have the record.
       if (response.kind !== 'stored') this.#missed(target);
     });
   }
 
-  /** Schedules the repair of a corrupt replica. Repairs read from disk, so it must start after the local write is stored. */
+  /** Schedules the repair of a corrupt replica. A repair reads from disk, so it must wait until the write is stored locally. */
   #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
     if (this.#state === 'counting' || this.#state === 'decided') this.#deps.repairs.later(bucket, recordKey);

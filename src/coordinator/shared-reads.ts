@@ -33,9 +33,9 @@ interface ReadKey {
 
 /** The number of concurrent reads of one key before further reads are coalesced. */
 const runningMax = 4;
-/** The maximum wait for earlier reads, which may be stuck on an unresponsive replica. */
+/** The maximum time to wait for earlier reads, which may be stuck on an unresponsive replica. */
 const waitMsMax = 20;
-/** Readers that share a read also share the first reader's deadline, so their deadlines may differ by at most this. */
+/** The maximum difference between the deadlines of readers that share a read. They all get the first reader's deadline. */
 const deadlinesApartMsMax = 500;
 
 export class SharedReads {

@@ -13,7 +13,7 @@ export interface AdmissionOptions {
   readonly bytesInFlightMax: number;
 }
 
-/** The fraction of `bytesInFlightMax` that clients may additionally send before the node reads it. */
+/** The size of the upload budget, as a fraction of `bytesInFlightMax`. It comes on top of that limit. */
 const uploadShare = 1 / 4;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
@@ -46,12 +46,15 @@ export class Admission {
     return this.#bytes;
   }
 
-  /** Admits a request or returns false. A lone request is always admitted. Pair each success with one `leave` of the same size. */
+  /**
+   * Admits a request, or returns false if the node is full. An idle node admits a request of any size. If this returns true, call
+   * `leave` once with the same size.
+   */
   enter(bytes: number): boolean {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     const tooMuch = this.#bytes > 0 && this.#bytes + bytes > bytesInFlightMax;
-    // Injecting a rejection is safe because no work has started. One request must be in flight, since its completion wakes the
-    // pipelines.
+    // Injecting a rejection is safe because no work has started. At least one other request must be in flight, because the waiting
+    // pipelines are resumed only when a request completes.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
     if (tooMuch || rarely || this.#requests >= requestsInFlightMax) {
       this.#full();
@@ -76,7 +79,7 @@ export class Admission {
 
   /**
    * The moving average of recent read response sizes. A read reserves this many extra bytes on admission, because its response
-   * can't be stopped later.
+   * can't be prevented from using memory once the read has started.
    */
   get expectedResponseBytes(): number {
     // Round up, or floating-point error would accumulate and the node would never count as idle again.
@@ -88,7 +91,7 @@ export class Admission {
     this.#expectedResponseBytes += (bytes - this.#expectedResponseBytes) / responsesRemembered;
   }
 
-  /** Returns true if a response of this size can be buffered. A lone response always can. */
+  /** Returns true if a response of this size can be buffered. This is always the case if no other response is buffered. */
   hasRoomFor(bytes: number): boolean {
     return this.#responseBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
   }

@@ -3,7 +3,7 @@
  * The caller would then see a broken connection and an unknown outcome instead of the error.
  */
 
-/** The limit applies after percent-encoding, which turns one character into as many as 12. */
+/** The maximum length of a message after percent-encoding, which can turn one character into as many as 12. */
 const encodedLengthMax = 2_400;
 const omission = ' [...] ';
 

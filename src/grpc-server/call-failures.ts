@@ -148,7 +148,7 @@ function attemptOf(method: Method, call: IncomingCall, request: Buffer | undefin
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;
 }
 
-/** The server rejects a write that a gRPC library retries without a request ID. */
+/** Returns whether a gRPC library may retry the call. The server rejects automatic retries of writes without a request ID. */
 function isRepeatable({ kind, hasRequestId }: Attempt): boolean {
   return kind === 'read' || hasRequestId;
 }

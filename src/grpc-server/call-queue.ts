@@ -1,7 +1,7 @@
 /**
  * Queues incoming calls. Connections share the node fairly, and each connection's calls start in order.
  *
- * A call never starts as soon as it is read, so HEADERS and RST_STREAM sent together (CVE-2023-44487) cause no work.
+ * Calls always pass through the queue, so a HEADERS frame followed at once by RST_STREAM (CVE-2023-44487) causes no work.
  */
 
 import { ControlledDelay } from '../core/admission/controlled-delay.ts';
@@ -26,11 +26,11 @@ export interface QueuedCall {
 /** The maximum number of calls started per tick. Their reads finish within the tick, so the limits are checked once per batch. */
 const callsPerTick = 32;
 /**
- * The maximum number of late or nearly late calls rejected per tick. The queue must shed calls as fast as they arrive. With a lower
- * limit, every tick would go to rejections and no call would be served.
+ * The maximum number of calls rejected per tick for having waited too long or almost too long. The queue must shed calls as fast as
+ * they arrive. With a lower limit, every tick would be spent on rejections and no call would be served.
  */
 const rejectionsPerTick = 1_024;
-/** A queue that was empty this recently is absorbing a burst or a GC pause, and is not overloaded. */
+/** If the queue was empty within this interval, its backlog is attributed to a burst or a GC pause rather than to overload. */
 const burstMs = 100;
 /** Limits the expected total response size of the calls started in one tick. At least `callsPerTickMin` calls start. */
 const bytesPerTick = 32 * 1024 * 1024;

@@ -12,7 +12,7 @@ export interface CallerAccess {
   rightsOf(shown: PresentedCredentials): CallerRights;
 }
 
-/** Continues a call once its caller is identified. This is synchronous, except for a new token from an external issuer. */
+/** Calls `goOn` once the caller is identified. This happens synchronously unless a new external token must be verified. */
 export function whenVerified(
   access: CallerAccess | undefined,
   { shown }: Pick<IncomingCall, 'shown'>,

@@ -8,7 +8,7 @@ export interface DeadlineOptions {
   readonly requestMs: number;
   /** The cap on client deadlines. */
   readonly requestMsMax: number;
-  /** The minimum time reserved for delivering the response. Long deadlines reserve 5%, and no deadline reserves more than half. */
+  /** The minimum time reserved for delivering the response. The margin grows to 5% of a long timeout, and is capped at 50%. */
   readonly deadlineMarginMs: number;
 }
 

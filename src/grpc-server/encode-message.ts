@@ -6,12 +6,12 @@
 import { BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { MessageType } from './service.ts';
 
-/** The writer is discarded after a larger message, because its buffer never shrinks. */
+/** The shared writer is discarded after encoding a message larger than this, because its buffer never shrinks. */
 const keptBytesMax = 256 * 1024;
 
 let kept: BinaryWriter | undefined;
 
-/** Every generated type accepts a writer. `MessageType` doesn't require it, because third-party services bring their own types. */
+/** A message type that accepts a writer. All generated types do, but third-party ones may not, so `MessageType` omits this. */
 interface WritingType<T> {
   encode(message: T, writer: BinaryWriter): { finish(): Uint8Array };
 }

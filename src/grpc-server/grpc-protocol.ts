@@ -42,7 +42,7 @@ const noBytes: Buffer = Buffer.alloc(0);
 export abstract class PlainCall {
   request: Buffer = noBytes;
   readonly #messageBytesMax: number;
-  /** The first `#receivedBytes` bytes are valid. Most requests arrive in one chunk, which isn't copied. */
+  /** The request so far, in the first `#receivedBytes` bytes. Most requests arrive in one chunk, which isn't copied. */
   #received: Buffer = noBytes;
   #receivedBytes = 0;
   #onOver: (() => void) | undefined;
@@ -96,7 +96,7 @@ export abstract class PlainCall {
     return true;
   }
 
-  /** Copies all frames into one growing array, because a frame may hold just one byte. Each byte is copied at most a few times. */
+  /** Appends to a buffer that doubles in size, so each byte is copied only a few times even if every frame holds a single byte. */
   #append(bytes: Buffer): void {
     const needed = this.#receivedBytes + bytes.length;
     if (this.#received.length < needed) {

@@ -46,8 +46,8 @@ let lastResponse: unknown;
 let lastEncoded: Buffer | undefined;
 
 /**
- * Caches the last result, because readers of a hot key often share a response. The response and its bytes must not be modified
- * later.
+ * Encodes a response. The last result is cached, because readers of a hot key often share a response, so callers must not modify
+ * the response or its bytes afterward.
  */
 export function encodeResponse(method: Method, response: unknown): Buffer {
   if (response === lastResponse && lastEncoded !== undefined) return lastEncoded;

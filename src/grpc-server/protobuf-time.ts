@@ -24,7 +24,8 @@ export function durationOfMs(ms: number): Duration {
 }
 
 /**
- * Rounds up, so that a positive duration stays positive. Throws an OperationError that names `field` if the duration is invalid.
+ * Converts to microseconds, rounding up so that a positive duration stays positive. Throws an OperationError that names `field` if
+ * the duration is invalid.
  */
 export function microsOfDuration(duration: Duration, field: string): number {
   const { seconds, nanos } = duration;

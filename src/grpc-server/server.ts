@@ -1,7 +1,7 @@
 /**
- * The client port, including health and reflection. Kindred runs its own listener, because grpc-js limits neither the number of
- * connections nor the wait for their first byte. HTTP/2 comes from `src/http2` or node:http2. Plain unary calls go straight to
- * their handlers (`unary-call.ts`), and all other calls go through grpc-js.
+ * The client port, including health and reflection. Kindred runs its own listener, because grpc-js can't limit the number of
+ * connections or time out a connection that never sends a byte. HTTP/2 is handled by `src/http2` or node:http2. Plain unary calls
+ * go straight to their handlers (`unary-call.ts`), and all other calls go through grpc-js.
  */
 
 import { createServer, type Server as NetServer, type Socket } from 'node:net';
@@ -66,8 +66,8 @@ export interface ClientServer {
 /** The time limit for a new connection to send its first byte. */
 const silentMsMax = 10_000;
 /**
- * Rejected clients get a GOAWAY before the gate closes their connections. Otherwise an in-flight write would have an unknown
- * outcome.
+ * The maximum age of a rejected connection. The client must get a GOAWAY before the gate closes the connection, or an in-flight
+ * write would have an unknown outcome.
  */
 const rejectedAgeMs = 2_000;
 /** The grace period for in-flight responses before connections are closed. */
@@ -230,7 +230,7 @@ function listen(listener: NetServer, options: ServerOptions): Promise<void> {
     listener.once('error', reject);
     listener.listen({ host: options.host, port: options.port }, () => {
       listener.off('error', reject);
-      // An accept failed for lack of memory or file descriptors. The next one may succeed.
+      // Ignore errors from accept, which mean that memory or file descriptors ran out. The next accept may succeed.
       listener.on('error', () => {});
       resolve();
     });
@@ -238,8 +238,8 @@ function listen(listener: NetServer, options: ServerOptions): Promise<void> {
 }
 
 /**
- * Passes messages through. Handlers decode requests after admission and encode their own responses, so that both sizes can be
- * counted.
+ * The identity codec for grpc-js. Handlers decode requests after admission and encode their own responses, so that admission
+ * control can count the size of both.
  */
 function passThrough(bytes: Buffer): Buffer {
   return bytes;

@@ -43,11 +43,11 @@ export interface Call {
   readonly isRetry: boolean;
   /** True if the client has stopped waiting for the response. */
   readonly cancelled: boolean;
-  /** Undefined if the client presented no certificate. */
+  /** The caller named by the client certificate, or undefined if the client presented none. */
   readonly caller: Caller | undefined;
   /** The client's address, or undefined if the connection is closed. */
   readonly address: string | undefined;
-  /** Undefined if access control is not configured, in which case everything is allowed. */
+  /** The caller's rights, or undefined if access control is not configured, in which case everything is allowed. */
   readonly rights: CallerRights | undefined;
 }
 
@@ -60,7 +60,7 @@ export interface StreamingCall<Response> extends Call {
   onCancel(cancelled: () => void): void;
 }
 
-/** A bidirectional streaming call. No messages are read until `resume` is called. */
+/** A bidirectional streaming call. No messages are read until `listen` is called. */
 export interface DuplexCall<Request, Response> extends Call {
   /** Registers the listener. Must be called once, before any other method. */
   listen(listener: DuplexListener<Request>): void;

@@ -50,9 +50,10 @@ export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
 /**
  * Changes a NOT_APPLIED outcome to UNKNOWN for an automatic retry, because a gRPC library reports only the last attempt to its
  * caller. An earlier attempt may have reached a node that was not draining or full, or that is configured differently. It may even
- * have written the version that this attempt ran into (KEY_EXISTS, CONFLICT). A replica that hasn't seen the request ID proves
- * nothing, because the write may still be in flight. Likewise, a stream's status is all that the client learns about operations
- * without a result.
+ * have written the version that this attempt conflicts with (KEY_EXISTS, CONFLICT). A replica that hasn't seen the request ID
+ * proves nothing, because the write may still be in flight.
+ *
+ * A failure that ends a stream also becomes UNKNOWN, because other operations on the stream may have been applied.
  */
 function withUnknownOutcome(item: ItemStatus, attempt: Attempt): ItemStatus {
   const { code, message, detail } = item;
@@ -139,7 +140,7 @@ export function itemStatusOfError(
   attempt: Attempt,
   reportIncident: ReportIncident,
 ): ItemStatus {
-  // The node that executed this attempt is unaware of the earlier attempts.
+  // The status may come from the node that executed this attempt, which doesn't know about earlier attempts.
   if (error instanceof StatusError) return withUnknownOutcome(error.item, attempt);
   if (error instanceof OperationError) return itemStatusOf(error.failure, attempt);
   const unknown = attempt.kind === 'write';
@@ -194,8 +195,8 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
 /** Returns undefined to leave the retry delay to the library. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
   if (!safeToRetry || finalReasons.has(reason)) return neverRetry;
-  // This attempt may have run into the result of an earlier attempt. In that case, a replica that has seen the request ID returns
-  // the original response.
+  // This attempt may conflict with the result of an earlier attempt. A retry can then succeed, because a replica that has seen the
+  // request ID returns the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
   if (keyReasons.has(reason) && !inDoubt) return neverRetry;
   if (retryAfter === undefined) return undefined;
@@ -204,7 +205,7 @@ function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDeta
 
 /** Retrying these codes is pointless until the caller's credentials or permissions change. */
 const finalCodes: ReadonlySet<number> = new Set([status.UNAUTHENTICATED, status.PERMISSION_DENIED]);
-/** Every node would reject a retry for the same reason. */
+/** The reasons for which a retry is pointless, because every node would reject it in the same way. */
 const finalReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_INVALID_REQUEST,
   ErrorReason.ERROR_REASON_CONTEXT_INVALID,
@@ -216,7 +217,7 @@ const finalReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_NOT_READY,
   ErrorReason.ERROR_REASON_RESUME_INVALID,
 ]);
-/** The key's current state blocks the request until the key is changed. */
+/** The reasons that depend on the key's current state. A retry fails in the same way until the key changes. */
 const keyReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_CONFLICT,
   ErrorReason.ERROR_REASON_KEY_EXISTS,

@@ -3,7 +3,7 @@
 import type { AuditLog } from '../../access/audit-log.ts';
 import type { Call, Service } from '../../grpc-server/service.ts';
 
-/** `delete` covers only range deletions here. Single-key calls have no method permission and are logged as writes. */
+/** The audited verbs. `delete` matches only range deletions, because single-key operations are audited separately as writes. */
 const told: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
 
 export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefined): Service {

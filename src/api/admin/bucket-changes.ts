@@ -15,7 +15,7 @@ type Settings = Readonly<Record<string, string>>;
 /** Settings that cannot change after a bucket is created. */
 const fixed = ['name', 'conflict_policy'];
 
-/** The node's size limits. A higher replication factor can make a key's record larger. */
+/** The node's size limits. Buckets are checked against them because a higher replication factor allows larger records. */
 export interface CarriedBytes {
   readonly frameBytesMax: number;
   readonly recordBytesMax: number;
@@ -29,7 +29,7 @@ export function newBucket(map: ClusterMap, name: string, settings: Settings, car
   return checkedBucket(map, { name, ...readSettings(settings) }, carried);
 }
 
-/** Returns only the given settings, so that the update can't undo a concurrent one. Throws OperationError. */
+/** Returns only the settings in the request, so that this update can't undo a concurrent update. Throws OperationError. */
 export function newSettings(
   map: ClusterMap,
   bucket: Bucket,
@@ -40,7 +40,8 @@ export function newSettings(
   if (kept !== undefined) throw invalid('settings', `${kept} cannot be changed; create a new bucket instead`);
   const written = asWritten(bucket) as Readonly<Record<string, unknown>>;
   const { replication: copies = map.replication, ...read } = readSettings(settings);
-  // Settings apply immediately, but a new N applies only after the keys are copied. They must be valid for both Ns.
+  // Most settings apply immediately, but a new replication factor applies only after the keys have been copied. The other settings
+  // must therefore be valid with both the old and the new factor.
   const changed = checkedBucket(map, { ...written, ...read }, carried);
   const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
   const rest: BucketSettings = Object.fromEntries(
@@ -75,7 +76,7 @@ function checkedBucket(
   const copies = Number(written['replication'] ?? map.replication);
   const problem = Number.isInteger(copies) ? copiesProblem(copies, members.length) : undefined;
   if (problem !== undefined) throw new OperationError({ kind: 'change-refused', cause: 'state', problem });
-  // In a configuration file, `cluster.replication` must be the highest N. Here every bucket sets its own N.
+  // The config parser requires `cluster.replication` to be at least as high as every bucket's replication factor.
   const greatest = Math.max(map.replication, ...others.map(({ replication }) => replication), copies || 1);
   const flags = [
     { path: 'members', value: asWritten(members.map(({ ringName: _, ...member }) => member)) },

@@ -199,7 +199,7 @@ function memberMessage(
   };
 }
 
-/** For a joining or leaving node, returns the fraction that the node will receive or transfer. */
+/** Returns the member's share of the partitions. For a joining or leaving node, this is the share it will receive or give up. */
 function ownedFraction(
   { id }: MapMember,
   role: MemberStatus['role'],
@@ -264,7 +264,7 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
   return { state: changeStates[state], step, mapNumber, duration: durationOfMs(durationMs), buckets };
 }
 
-/** Returns the current cluster as a JSON configuration file. */
+/** Returns the cluster's current configuration in the format of a JSON configuration file. */
 function configurationText({ clusterId, replication, partitions, present }: ClusterMap): string {
   // In a configuration file, no bucket's replication factor may exceed the cluster's.
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));

@@ -249,7 +249,7 @@ function hotSpotsResponse(
   };
 }
 
-/** `name` comes from `nameOf`, which encodes each byte as one character. */
+/** Decodes a hot key. `name` is the record key as encoded by `nameOf`, with one character per byte. */
 function hotKey({ name, perSecond: operationsPerSecond }: HotName): HotKey {
   return { key: splitRecordKey(Buffer.from(name, 'latin1')), operationsPerSecond };
 }

@@ -17,7 +17,7 @@ export interface SampledStore {
   partitions(bucket: Bucket | undefined): readonly PartitionId[];
   /** Iterates over a partition's records in key order. Rejects with EngineError. */
   entries(partition: PartitionId): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
-  /** Returns `undefined` if the record must be skipped: it has no bucket, or replicas may have garbage-collected it. */
+  /** Returns the record's bucket, or `undefined` if there is none or some replicas may have garbage-collected the record. */
   bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
 }
 
@@ -38,13 +38,13 @@ export interface Divergence {
   readonly oldestMs: number | undefined;
 }
 
-/** The initial number of keys per partition. It is small so that the sample covers many partitions. */
+/** The number of keys to sample from each partition at first. It is small so that the sample covers many partitions. */
 const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
 const inspectConcurrency = 16;
 
-/** Samples `count` keys, or fewer if keys or time run out. `untilMs` is monotonic. Rejects with EngineError. */
+/** Samples up to `count` keys, stopping early at the monotonic time `untilMs`. Rejects with EngineError. */
 export async function sampleStoreKeys(
   store: SampledStore,
   env: Env,
@@ -80,7 +80,7 @@ export async function sampleStoreKeys(
   return [...drawn, ...shuffled(spare, env)].slice(0, count);
 }
 
-/** Compares all replicas of each key. Keys that remain at the deadline count as unknown. */
+/** Compares all replicas of each key. Keys that have not been compared by the deadline count as unknown. */
 export async function measureDivergence(
   coordination: Pick<Coordination, 'inspect'>,
   env: Env,
@@ -142,7 +142,7 @@ export function mergeViews(
   return records.length === 0 ? undefined : records.reduce((a, b) => mergeRecords(a, b, conflictPolicy));
 }
 
-/** Returns the same string for equal records. The clock and dots suffice because a dot identifies one value. */
+/** Returns a string that is equal for equal records. Values are left out, because a dot uniquely identifies its value. */
 function nameOf({ response }: ReplicaView): string {
   if (response.kind !== 'found') return response.kind;
   const { clock, versions } = response.record;

@@ -16,7 +16,7 @@ interface AnyResponse {
   readonly value?: MergedValue | undefined;
 }
 
-/** The size of a change, excluding names, members and values. */
+/** The estimated fixed size of a change in bytes, excluding field names, set members and values. */
 const changeBytes = 8;
 
 /** Estimates the size of the key, values and changes in a request and its response, for quota accounting. */

@@ -39,7 +39,7 @@ export interface OperationServiceDependencies {
   readonly deletions: DeleteRangeDependencies;
 }
 
-/** Permission to delete keys under a prefix includes deleting them as a range. */
+/** A caller that may delete the keys under a prefix may also delete them with a range deletion. */
 const deletePermission: Permission<StartDeleteRequest> = {
   verb: 'delete',
   on: ({ range }) => rangeTarget(range),
@@ -128,7 +128,7 @@ function startDelete(
   return begun(started, ({ bucket }) => `a range deletion in bucket "${bucket}"`);
 }
 
-/** Throws OperationError if another operation of this kind is running. */
+/** Returns the operation that was started. Throws OperationError if another operation of the same kind is running. */
 function begun(started: Started, textOf: (scope: OperationScope) => string): OperationView {
   if (started.kind === 'started') return started.operation;
   const { id, scope } = started.running;

@@ -35,7 +35,7 @@ export interface NodeView {
   readonly reason: string;
   /** The failure detector's suspicion level, from 0 to 1,000. */
   readonly phi: number;
-  /** The time since the last heartbeat response, or `undefined` if there was none or this node sends it no heartbeats. */
+  /** The time since the node last responded to a heartbeat, or `undefined` if it never has or is not being sent heartbeats. */
   readonly lastHeartbeatAgoMs: number | undefined;
   /** Increases whenever the node refutes a suspicion. */
   readonly incarnation: number;
@@ -65,7 +65,7 @@ export interface TopologyDependencies {
   readonly addressesOf: (node: NodeId) => NodeAddresses;
 }
 
-/** This must never change, because every client library uses this hash to place keys. */
+/** The name of the hash function. It must never change, because every client library uses this hash to place keys. */
 const hashName = 'xxh64';
 
 const states: Readonly<Record<NodeView['state'], NodeState>> = {
@@ -153,7 +153,7 @@ async function watchTopology(
       }
       changed = false;
       const topology = topologyMessage(dependencies, includeTokens);
-      // Ignore phi and ages, which change constantly.
+      // Compare without phi and the heartbeat age, because they change constantly.
       const now = topology.nodes.map(({ id, address, peerAddress, state, incarnation, version }) =>
         [id, address, peerAddress, state, incarnation, version].join(' '),
       );

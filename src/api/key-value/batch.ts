@@ -72,7 +72,7 @@ function checkItems(count: number, max: number, field: string): void {
 }
 
 const concurrencyMax = 64;
-/** A batch starts at this concurrency because response sizes are still unknown. Each response raises it by one. */
+/** A batch's initial concurrency, which is low because response sizes are still unknown. Each response raises it by one. */
 const concurrencyFirst = 16;
 
 /** Runs `item` for each index below `count`. Pauses while the client reads slowly, and stops if it disconnects. */
@@ -123,7 +123,7 @@ export function itemRequestId(batchId: Uint8Array, index: number): Uint8Array {
   return id;
 }
 
-/** Returns a mutation, using the batch's options if it has none of its own. */
+/** Returns the mutation at `index`. A mutation without options of its own inherits the batch's options. */
 function mutationOf(batch: BatchWriteRequest, index: number): Mutation['op'] {
   const op = (batch.mutations[index] as Mutation).op;
   if (op === undefined || batch.options === undefined) return op;

@@ -13,7 +13,7 @@ export function forwardedCalls(
     forwarded: ({ operation }, { deadlineMs, placedBy }) =>
       keyValue.executeOperation(operation, deadlineMs - clock.monotonicMs(), placedBy).then(
         (value): ReplyBody => ({ $case: 'operationResult', value }),
-        // Only an undecodable operation rejects, and nothing was done then. Every other failure is part of the result.
+        // The promise rejects only if the operation can't be decoded, so nothing was applied. Other failures are in the result.
         (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
       ),
   };

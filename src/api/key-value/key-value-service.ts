@@ -26,7 +26,7 @@ import { touch } from './touch.ts';
 import { update } from './update.ts';
 import { getWriteOutcome } from './write-outcome.ts';
 
-// To add an operation, create a file for it and list it in the innermost table that its proto definition allows.
+// To add an operation, create a file for it and add it to the first table below whose proto message has a field for it.
 
 /** The operations allowed in a batch: the fields of `Mutation`. */
 const mutations: OperationTable<MutationName> = { put, delete: deletion, update };
@@ -52,12 +52,12 @@ export interface KeyValueService {
   readonly service: Service;
   /** Lets other services on this node run operations. */
   readonly operations: Pick<ForwardedOperations, 'execute'>;
-  /** The dependencies of operations, for services that implement their own. */
+  /** The dependencies that operations need, exposed for services that implement their own operations. */
   readonly node: ScanningNode;
   /**
    * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any failure. `placedBy` is
-   * the sender's map version. `leads` is set if this node should lead the linearizable key. Rejects only if the bytes can't be
-   * decoded or, when `leads` is set, with NotLeadingError.
+   * the sender's map version. `leads` is set if the sender expects this node to be the leader for a linearizable key. Rejects only
+   * if the bytes can't be decoded or, when `leads` is set, with NotLeadingError.
    */
   readonly executeOperation: (
     operation: Uint8Array,
@@ -118,7 +118,7 @@ export function keyValueService(
   };
 }
 
-/** `OperationRun` checks the permission that each operation declares. */
+/** These methods are authorized per operation: `OperationRun` checks the permission that each operation declares. */
 const eachOperation = Object.fromEntries(
   Object.keys(KeyValueServiceDefinition.methods).map((name) => [name, 'each-operation']),
 ) as Readonly<Record<keyof KeyValueServiceDefinition['methods'], 'each-operation'>>;

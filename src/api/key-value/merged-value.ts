@@ -7,7 +7,7 @@ import { MergedValue, Value, type Version } from '../../gen/kindred/v1/types.ts'
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 
-/** Returns the value of an unexpired state. */
+/** Returns the client-visible value of a CRDT state. The state must not have expired. */
 export function mergedValueOf(state: TypedState): MergedValue {
   const root = emptyValue();
   for (const field of valuesOf(state.fields)) setField(fieldAt(root, field.path), field);
@@ -29,11 +29,11 @@ export function mergedVersion(state: TypedState, omitData: boolean): Version {
 /** Larger values are omitted from an update's response. */
 const responseBytesMax = 64 * 1024;
 
-/** Returns `undefined` if the value is too large, and an empty value if an update removed everything. */
+/** Returns the value for an update's response: `undefined` if it is too large, or empty if the update removed everything. */
 export function responseValue(state: TypedState | undefined, nowMicros: number): UpdateResponse['value'] {
   if (state === undefined || !isLiveState(state, nowMicros)) return MergedValue.fromPartial({});
   const value = mergedValueOf(state);
-  // The estimate almost always suffices, which avoids encoding the value.
+  // Most values are clearly below the limit, so estimate the size first to avoid encoding them.
   const isSmall = weightOfValue(value) < responseBytesMax / 4;
   return isSmall || encodeMessage(MergedValue, value).length <= responseBytesMax ? value : undefined;
 }

@@ -37,7 +37,7 @@ export function namedKey(
   return { bucket, recordKey: recordKeyOf(bucket.name, key.key) };
 }
 
-/** A record key has the same maximum size with or without a group. */
+/** Validates a key that belongs to a group. The group and the key together must fit in the size limit for a plain key. */
 function groupedKey(
   { bucket: name, key }: Key,
   { group, groupKey }: { readonly group: Uint8Array; readonly groupKey: Uint8Array },

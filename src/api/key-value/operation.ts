@@ -60,7 +60,7 @@ export type ResponseOf<Name extends OperationName> = ReturnType<Methods[Name]['r
 
 export interface ClientOperation<Name extends OperationName> {
   readonly name: Name;
-  /** A failed write reports whether it was applied. */
+  /** Whether the operation reads or writes. The error for a failed write also says whether the write was applied. */
   readonly kind: 'read' | 'write';
   /** The permission that the operation requires on its key. */
   readonly verb: Verb | 'any';
@@ -77,7 +77,7 @@ export type OperationTable<Names extends OperationName> = {
 export type Caller =
   /** `rights` is `undefined` if the client is unrestricted. */
   | { readonly kind: 'client'; readonly rights: CallerRights | undefined }
-  /** `placedBy` is the sender's map version. `leads` is set if this node should lead a linearizable key. */
+  /** `placedBy` is the sender's map version. `leads` is set if the sender expects this node to be the key's leader. */
   | { readonly kind: 'node'; readonly placedBy: number; readonly leads?: PassedOn | undefined };
 
 /** Describes how a request arrived. */
@@ -88,8 +88,8 @@ export interface Circumstances {
   /** True if the client's gRPC library retried the request automatically. */
   readonly isRetry: boolean;
   /**
-   * The request's position in its batch, for field paths in errors. `mutations[3].put.` is prepended to the field, and `keys[3]`
-   * replaces `key`. Empty outside a batch.
+   * The request's position in its batch, used to build field paths in errors. A prefix such as `mutations[3].put.` is prepended to
+   * the field name, while a prefix such as `keys[3]` replaces `key`. Empty outside a batch.
    */
   readonly fieldPrefix: string;
   /** The client's call, or `undefined` if another node forwarded the request and has already counted it. */
@@ -159,7 +159,7 @@ export async function execute<Name extends OperationName>(
   }
 }
 
-/** An in-flight request. Its metrics are labeled with the bucket and consistency level, if known when it ends. */
+/** An in-flight request. Its metrics are labeled with the bucket and consistency level if those are known by the time it ends. */
 export class OperationRun<Name extends OperationName> {
   readonly node: OperationDependencies;
   readonly how: Circumstances;
@@ -184,7 +184,7 @@ export class OperationRun<Name extends OperationName> {
 
   /**
    * Throws OperationError if the caller lacks permission or is over its quota. This check comes first because every other error
-   * reveals something about the cluster. For forwarded operations, the sender has already checked.
+   * reveals something about the cluster. A forwarded operation has already been checked by the node that forwarded it.
    */
   checkRights(): void {
     const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
@@ -198,7 +198,7 @@ export class OperationRun<Name extends OperationName> {
     return this.#operation.kind === 'write' && (this.#request.key?.group?.length ?? 0) > 0;
   }
 
-  /** Enables key groups. That rules out a downgrade, so the key is validated first. Rejects with OperationError. */
+  /** Enables key groups. This prevents later downgrades, so an invalid key is rejected first. Rejects with OperationError. */
   async openGroups(): Promise<void> {
     this.key(this.#request.key);
     await this.node.groups.open(this.how.deadlineMs);
@@ -219,7 +219,7 @@ export class OperationRun<Name extends OperationName> {
     if (rejection !== undefined) throw new OperationError(rejection);
   }
 
-  /** `undefined` if the caller is unrestricted. */
+  /** The caller's rights, or `undefined` if the caller is unrestricted. */
   get #rights(): CallerRights | undefined {
     const { caller } = this.how;
     return caller.kind === 'client' ? caller.rights : undefined;
@@ -298,7 +298,7 @@ export class OperationRun<Name extends OperationName> {
     throw new OperationError({ kind: 'expired', outcome });
   }
 
-  /** Encodes the request for forwarding. The flag tells the other node that a gRPC library retried the call. */
+  /** Encodes the request for forwarding, and sets `options.retry` if the client's gRPC library retried the call. */
   encodeWithRetryFlag(): Uint8Array {
     const { name, kind } = this.#operation;
     const { options } = this.#request as { readonly options?: WriteOptions | undefined };
@@ -362,7 +362,7 @@ export class OperationRun<Name extends OperationName> {
     // Only the node that received the client's call logs the write.
     if (this.#operation.kind !== 'write' || this.how.caller.kind === 'node') return;
     const identity = this.#rights?.describe().identity ?? '';
-    // An invalid name can be very long.
+    // Truncate the bucket name, because an invalid name can be very long.
     const bucket = this.#bucketName.slice(0, bucketNameLengthMax);
     const text = (bytes: Uint8Array | undefined, lengthMax: number): string =>
       Buffer.from(bytes?.subarray(0, lengthMax) ?? []).toString();

@@ -42,7 +42,10 @@ const messageOperationsMax = 1000;
 const messageBytesTarget = 512 * 1024;
 /** A stream starts no new operations while its unsent results exceed this size. */
 const unsentBytesMax = 8 * 1024 * 1024;
-/** Limits reads per stream and tick, because all their values are in memory before a byte limit can take effect. */
+/**
+ * The maximum number of reads that a stream starts per tick. A byte limit isn't enough, because all the values are already in
+ * memory by the time their sizes are known.
+ */
 const readsPerTick = 64;
 /** The approximate size of a result, excluding its values. */
 const resultBytes = 128;
@@ -90,7 +93,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       this.#reject(tooLarge('operations', bytes, batchBytesMax));
       return;
     }
-    // This message was already in flight when reading paused, so append it to the operations that are still waiting.
+    // A message can still arrive after reading has paused, so append its operations to any that are still waiting.
     const left = this.#waiting.length - this.#nextWaiting;
     this.#waiting = left > 0 ? [...this.#waiting.slice(this.#nextWaiting), ...operations] : operations;
     this.#nextWaiting = 0;
@@ -153,7 +156,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
   }
 
-  /** Returns whether another read may start in this tick. The rest wait a tick, until the response sizes are known. */
+  /** Returns whether another read may start in this tick. Other reads wait for the next tick, when response sizes are known. */
   #mayRead(): boolean {
     if (this.#readsThisTick >= readsPerTick) return false;
     if (this.#readsThisTick++ > 0) return true;

@@ -45,7 +45,7 @@ export type ReadState =
   | { readonly kind: 'found'; readonly version: Version }
   /** A CRDT value. */
   | { readonly kind: 'merged'; readonly state: TypedState }
-  /** Concurrent versions, including deletions. At least one is live. `state` is set if updates raced with a put. */
+  /** Concurrent versions, including deletions. At least one is live. `state` is set if CRDT updates raced with a put. */
   | {
       readonly kind: 'conflict';
       readonly versions: readonly Version[];

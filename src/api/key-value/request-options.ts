@@ -93,7 +93,7 @@ export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read'
   return strength;
 }
 
-/** Equal to the number of levels that a read can use. */
+/** The maximum number of fallback levels, which equals the number of consistency levels that a read can use. */
 const fallbackLevelsMax = 9;
 const noFallback: readonly ConsistencyLevel[] = [];
 

@@ -35,7 +35,7 @@ const notYetRead: WriteIntent = {
   requestId: undefined,
 };
 
-/** The update that touches a CRDT. It preserves concurrent changes, so the value need not be rewritten. */
+/** The empty update that is used to touch a CRDT. Unlike rewriting the value, an update preserves concurrent changes. */
 const noChanges: Omit<UpdateIntent, 'expiresAt' | 'requestId'> = {
   changes: [],
   context: undefined,
@@ -132,7 +132,7 @@ async function replayedTouch(
   };
   const found = await coordination.findWrite(read, requestId);
   if (found.kind === 'not-seen') return undefined;
-  // The read also triggers read repair, which spreads a first attempt that reached only one replica.
+  // This read also triggers read repair, which propagates the original write if it reached only one replica.
   const current = await readAfterFound(coordination, { ...read, deadlineMs });
   const latest = contextOf(current?.record).writtenAt;
   metrics.replayedWrites.add();
@@ -152,7 +152,7 @@ async function replayedTouch(
   };
 }
 
-/** A touch rewrites the value that it reads, so it must read from at least a quorum. */
+/** Returns the level for a touch's read. It is at least a quorum, because a touch writes back the value that it reads. */
 function readStrength(write: Strength, bucket: Bucket): Strength {
   const n = bucket.replication;
   const needed = responsesNeeded(write, n, 'write');

@@ -64,7 +64,7 @@ function totalOf({ writerId, sequence, total }: RunningTotal, field: string): Om
   return { type: 'runningTotal', writer, sequence, total: BigInt(total) };
 }
 
-/** For `stamp`, see `TotalChange.writer`. */
+/** Encodes a writer ID. `stamp` is the version number of the update that registered the writer (see `TotalChange.writer`). */
 export function writerIdOf(stamp: number): Uint8Array {
   const id = Buffer.alloc(writerIdBytes);
   id.writeBigUInt64BE(BigInt(stamp));

@@ -9,7 +9,7 @@ import { expiryOf, requestIdOf } from './request-options.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
 import { writeReportMessage } from './write-response.ts';
 
-/** The response shows the value that the update produced, even if that value expired while the replicas were storing it. */
+/** A time before any expiration, so that the response shows the updated value even if it expired during replication. */
 const beforeAnyExpiry = 0;
 
 export const update: ClientOperation<'update'> = {
@@ -72,7 +72,7 @@ function fingerprintOf({ changes }: UpdateRequest): number {
   return crc32(encodeMessage(UpdateRequest, body));
 }
 
-/** Metadata is unordered, and some clients send it in a different order on each attempt. */
+/** Sorts the metadata of a change, because some clients send it in a different order on each attempt. */
 function withSortedMetadata({ path, change }: Change): Change {
   if (change?.$case !== 'assign') return { path, change };
   const entries = Object.entries(change.value.metadata).sort(([a], [b]) => (a < b ? -1 : 1));

@@ -23,7 +23,7 @@ import {
 import type { NamedKey } from '../key-value/named-key.ts';
 import { expiryOf, requestIdOf, type WireExpiry } from '../key-value/request-options.ts';
 
-/** Conditions must be exact, and other buckets could check them against only one replica. */
+/** Rejects a condition in a non-linearizable bucket. Conditions must be exact, but such a bucket could check only one replica. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {
   if (condition === undefined) return;
   throw invalid(
@@ -41,7 +41,7 @@ export function checkReadOptions(
   checkStrength(options.strength);
   if (options.fallback.length > 0)
     throw invalid('options.fallback', 'must be empty because a linearizable bucket has no weaker level');
-  // Only validate the context. A linearizable read already reflects every earlier response.
+  // The context is validated but not used, because a linearizable read already sees every acknowledged write.
   tokens.decode(options.minContext, recordKey, 'options.min_context');
 }
 
@@ -55,7 +55,10 @@ function checkWriteOptions(options: WriteOptions | undefined): void {
     throw invalid('options.handoff', 'must be STRICT or unset in a linearizable bucket');
 }
 
-/** QUORUM is accepted because client libraries use it for read-modify-write in any bucket, and it is always met here. */
+/**
+ * The accepted levels. QUORUM is included because client libraries use it for read-modify-write in every kind of bucket, and a
+ * linearizable operation always reaches a quorum.
+ */
 const levels: ReadonlySet<ConsistencyLevel> = new Set([
   ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED,
   ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
@@ -85,7 +88,7 @@ interface ConditionalWrite {
   readonly options: WriteOptions | undefined;
 }
 
-/** `body` is a checksum of the written content. */
+/** Validates a write's options and determines its condition. `body` is a checksum of the content being written. */
 export function writeChoices(
   { condition, causality, options }: ConditionalWrite,
   { bucket, recordKey }: NamedKey,
@@ -184,7 +187,7 @@ export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): n
   return value === undefined ? start : crc32(value, start);
 }
 
-/** The CRC of each kind's first letter. Stored sums are seeded with these, so they must not change. */
+/** The CRC of each kind's first letter. Stored checksums are seeded with these values, so they must not change. */
 const kindSums = {
   put: crc32(Buffer.from('p')),
   delete: crc32(Buffer.from('d')),

@@ -77,10 +77,10 @@ export async function outcomeOfLinearizable(
   const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
     ...run.keyOperation(key, readRequest),
-    // A read by the leader brings the acceptors into agreement, after which this node can read the key too.
+    // Forward a Get to the leader. Its read brings the acceptors into agreement, after which this node can read the key too.
     encodeForwarded: () => encodeOperation('get', get),
   };
-  /** The leader's response. It doesn't list the applied requests, so they must come from a record at least as new. */
+  /** The leader's response. It doesn't list applied requests, so this node looks for them in a record at least as new. */
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
@@ -90,7 +90,7 @@ export async function outcomeOfLinearizable(
       const { state } = result;
       const found = findRequest(state.requests, { id: digest64(requestId) });
       const isApplied = found.kind === 'applied';
-      // A majority may not have this record yet, but the requests that it applied up to the leader's revision are committed.
+      // This record may not be on a majority yet, but every request in it up to the leader's revision is committed.
       if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
         const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
         return {
@@ -102,7 +102,8 @@ export async function outcomeOfLinearizable(
         };
       }
       led = undefined;
-      // A touch keeps the revision, so the leader's response never reveals it. A repair makes the acceptors agree on it.
+      // A touch doesn't change the revision, so the leader's response can't show that the touch committed. Ask the leader to repair
+      // the key, which brings the acceptors into agreement.
       isRepaired = true;
     } else if (result.kind === 'forwarded') led = decodeResult('get', result.result);
     await sleep(env.timers, pauseMs);

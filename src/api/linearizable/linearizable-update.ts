@@ -56,7 +56,7 @@ export async function updateLinearizable(
     if (updated.kind !== 'updated') return undefined;
     const value = updated.content && encodeContent(updated.content);
     const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
-    // The size includes the hidden rows for running totals. A larger record might not fit in a peer frame.
+    // The size includes the hidden rows for running totals. A record above the limit might not fit in a peer frame.
     if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
       rejected = 'too-many-bytes';
       return undefined;
@@ -65,7 +65,7 @@ export async function updateLinearizable(
       rejected = 'bucket-full';
       return undefined;
     }
-    // An update sets the expiration time only for a new value. Existing values require Touch.
+    // An update sets the expiration time only when it creates the value. After that, only Touch can change it.
     const changed = {
       value,
       expiresAt:
@@ -78,8 +78,8 @@ export async function updateLinearizable(
     ...choices,
     condition,
     change,
-    // A counter deduplicates running totals itself, and a key remembers few request IDs. A retry with a context still needs the ID,
-    // because the first attempt makes the context stale.
+    // Don't store the request ID for running totals: the counter deduplicates them itself, and a key remembers only a few IDs. An
+    // update with a context still needs the ID, because its first attempt makes the context stale for a retry.
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,
   };

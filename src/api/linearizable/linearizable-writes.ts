@@ -74,7 +74,7 @@ export async function deleteLinearizable(
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
 
-/** A touch keeps the revision and never shortens a lifetime, because a late touch must not end a lock early. */
+/** A touch keeps the revision and never moves the expiration time earlier, because a delayed touch must not cut a lock short. */
 export async function touchLinearizable(
   { context, expiry, options }: TouchRequest,
   key: NamedKey,
@@ -85,7 +85,7 @@ export async function touchLinearizable(
   const causality = { $case: 'context', value: context } as const;
   const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
   const choices = writeChoices({ causality, options }, key, asked);
-  // Without a context, a bucket that rejects blind writes would otherwise reject every touch of an existing value.
+  // Use the condition only if it comes from a context. Otherwise a bucket that rejects blind writes would reject the touch.
   const condition = choices.from === 'context' ? choices.condition : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
@@ -110,7 +110,7 @@ export async function touchLinearizable(
   };
 }
 
-/** `undefined` means never. */
+/** Returns the later of two expiration times. `undefined` means that the value never expires. */
 function later(one: number | undefined, other: number | undefined): number | undefined {
   return one === undefined || other === undefined ? undefined : Math.max(one, other);
 }
@@ -120,7 +120,10 @@ function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): b
   return returnCurrent === true || condition?.test?.$case === 'data';
 }
 
-/** Throws OperationError for a failed write without an explicit condition, since that client may not check `applied`. */
+/**
+ * Builds the response to a put or delete. If the write was not applied and has no explicit condition, throws OperationError
+ * instead, because such a client may not check `applied`.
+ */
 function writeResponse(
   result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,
   { from }: WriteChoices,
@@ -170,7 +173,7 @@ export function reportMessage(
   };
 }
 
-/** Returns the error for a write that the key's state forbids. The error carries the key's context. */
+/** Returns the error for a write that conflicts with the key's current state. The error includes the key's context. */
 export function rejection(kind: 'key-exists' | 'conflict', state: LinearizableRecord): OperationError {
   const problem =
     kind === 'conflict'

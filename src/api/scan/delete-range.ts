@@ -47,7 +47,7 @@ const attemptsMax = 30;
 export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRangeDependencies): DeleteRange {
   const named = namedRange(request.range, node.buckets, node.limits);
   const { group, prefix, start, end } = request.range ?? {};
-  // An empty group probably means that the client forgot to set it.
+  // An empty group doesn't count as a bound, because the client probably forgot to set it.
   const isBounded = [group, prefix, start, end].some((bound) => bound !== undefined && bound.length > 0);
   if (!isBounded && !request.wholeBucket)
     throw invalid(
@@ -63,7 +63,7 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
   };
 }
 
-/** Rejects if too few replicas respond for a long time. */
+/** Deletes the keys in the range. Rejects if too few replicas respond to `attemptsMax` consecutive attempts. */
 export async function deleteRange(
   dependencies: DeleteRangeDependencies,
   range: DeleteRange,

@@ -1,4 +1,4 @@
-/** Builds Get responses for scanned keys. It uses the scanned record if all replicas agree, and reads the key otherwise. */
+/** Builds Get responses for scanned keys, from the scanned record if all replicas agree and from a separate read otherwise. */
 
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
@@ -29,7 +29,10 @@ export class ScanResponses {
     this.#node = node;
   }
 
-  /** Omits the report. Returns a promise only if the record can't be decoded, and that promise rejects with StatusError. */
+  /**
+   * Returns the Get response for a key, without a report. If the record can't be decoded, falls back to a separate read and returns
+   * a promise, which may reject with StatusError.
+   */
   of(found: FoundKey<GetResponse>): GetResponse | Promise<GetResponse> {
     if (found.kind === 'read') return found.read;
     const { recordKey, record } = found;

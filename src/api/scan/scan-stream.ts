@@ -1,4 +1,4 @@
-/** Streams the results of Scan and Export. Each message carries a token that resumes after its last row. */
+/** Streams the results of Scan and Export. Each message carries a token for resuming the scan after the message's last row. */
 
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
@@ -26,7 +26,7 @@ export interface ScanningNode extends OperationDependencies {
 }
 
 export interface FoundRow<Row> {
-  /** `undefined` if the key is only counted. */
+  /** The row to send, or `undefined` if the key is only counted. */
   readonly row: Row | undefined;
   /** The stored size of the key and the data that is sent for it. */
   readonly bytes: number;
@@ -43,7 +43,7 @@ export interface FoundMessage<Row> {
 export interface ScanStreamOptions<Read, Row, Response> {
   readonly named: NamedRange;
   readonly strength: Strength;
-  /** Empty to start from the beginning. */
+  /** The token from an earlier response, or empty to start from the beginning. */
   readonly resumeToken: Uint8Array;
   /** Identifies the scan. A resume token is valid only for requests with the same target. */
   readonly target: Uint8Array;
@@ -54,12 +54,12 @@ export interface ScanStreamOptions<Read, Row, Response> {
   readonly withDeleted: boolean;
   readonly groups?: boolean;
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
-  /** Returns `undefined` to skip the key. */
+  /** Converts a key to a row, or returns `undefined` to skip the key. */
   readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
   readonly messageOf: (message: FoundMessage<Row>) => Response;
 }
 
-/** Avoids a promise per key, which would dominate the cost of a large scan. */
+/** Lets callbacks return synchronously, because a promise per key would dominate the cost of a large scan. */
 type MaybePromise<Value> = Value | Promise<Value>;
 
 /** A message is sent once it reaches this size, or once it has rows and `rowsWaitMs` has passed. */

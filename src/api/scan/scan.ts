@@ -23,7 +23,7 @@ import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import { type FoundRow, type ScanningNode, type ScanStreamOptions, serveScan } from './scan-stream.ts';
 
-/** Permission to read keys under a prefix includes listing them. */
+/** A caller that may read the keys under a prefix may also list them. */
 export const scanPermission: Permission<ScanRequest> = {
   verb: 'read',
   on: ({ range }) => rangeTarget(range),

@@ -36,7 +36,7 @@ export function exportService(
         call.listen(new ImportRecords(dependencies, call, options));
       },
     },
-    // The records of an import can belong to different buckets.
+    // Import is authorized per record, because its records can belong to different buckets.
     { export: exportPermission, import: 'each-operation' },
     { watches: ['Export'], writes: ['Import'] },
   );
@@ -83,7 +83,7 @@ function exportOf(
     named,
     strength: isLinearizable ? linearizable : quorum,
     resumeToken,
-    // The prefix makes Scan tokens for the same range invalid here.
+    // The prefix prevents a Scan token for the same range from being used to resume an export.
     target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
     records: true,
     withDeleted: !isLinearizable,

@@ -28,7 +28,7 @@ import { requestIdOf } from '../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
 
-/** The highest limit that any bucket can have. The bucket's own limit may have been lowered since the write. */
+/** The highest value size limit that a bucket can have. The bucket's own limit may have been lowered since the write. */
 const valueBytesMax = 1024 * 1024;
 const noBytes = new Uint8Array(0);
 

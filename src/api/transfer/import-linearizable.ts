@@ -1,6 +1,6 @@
 /**
- * Imports records into linearizable buckets. Histories can't be merged there, because only the leader orders a key's writes. The
- * value is therefore written like a client write, and only if the key has no value.
+ * Imports records into linearizable buckets. These buckets can't merge causal histories, because only the leader orders a key's
+ * writes. The import therefore writes the value as a client would, and only if the key has no value.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -71,7 +71,7 @@ async function putValue(
     key: splitRecordKey(asked.recordKey),
     value,
     condition: { test: { $case: 'absent', value: true } },
-    // The key is absent, so `keepExpiry` means never. Omitting the expiry would apply the bucket's default TTL.
+    // The key has no value, so `keepExpiry` means no expiration. Omitting the expiry would apply the bucket's default TTL.
     expiry:
       expiresAt === undefined
         ? { $case: 'keepExpiry', value: true }
@@ -103,7 +103,8 @@ async function updateValue(
       isDeepStrictEqual(MergedValue.toJSON(body.value), MergedValue.toJSON(value));
     return isSame ? 'contained' : 'kept';
   }
-  // Omitting the TTL would apply the bucket's default, so write the maximum TTL, which stays if the touch below fails.
+  // An update without a TTL would get the bucket's default. For a value that never expires, write the maximum TTL instead and
+  // remove it with the touch below. If the touch fails, the value keeps the maximum TTL.
   const needsTtlRemoval = expiresAt === undefined && bucket.ttlMs !== undefined;
   const lifeMicros = needsTtlRemoval ? ttlMicrosMax : expiresAt && expiresAt - nowMicros;
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
@@ -119,7 +120,7 @@ async function updateValue(
       node,
     );
   } catch (error) {
-    // A conflict means that another client has written the key since the update, so its expiration stays.
+    // A conflict means that another client has written the key since the update, so leave its expiration time alone.
     const reason = error instanceof StatusError ? error.item.detail?.reason : undefined;
     if (reason !== ErrorReason.ERROR_REASON_CONFLICT) throw error;
   }

@@ -42,7 +42,7 @@ const recordsMax = 1_000;
 const mergedMax = 4;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;
-/** An import replaces and deletes values. It also writes causal histories, which otherwise only repairs do. */
+/** The required permissions. An import replaces and deletes values, and it writes causal histories as a repair does. */
 const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
 
 const attempt = {
@@ -181,7 +181,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     return { ...response, failures: failures.sort((a, b) => a.index - b.index) };
   }
 
-  /** Never rejects. */
+  /** Imports one record. Never rejects: a failure is returned as a status. */
   async #importOne(record: ExportedRecord, field: string): Promise<ImportResult | 'kept' | ItemStatus> {
     const { env, metrics, reportIncident, layoutVersion } = this.#deps;
     const startedMs = env.clock.monotonicMs();

@@ -1,4 +1,4 @@
-/** WatchService: streams key changes to clients. src/watch chooses the replicas to follow and handles their failures. */
+/** WatchService: streams key changes to clients. src/watch chooses which replicas to follow and handles replica failures. */
 
 import { status } from '@grpc/grpc-js';
 import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
@@ -49,7 +49,7 @@ export interface WatchServiceOptions extends KeyLimits {
   readonly requestMs: number;
 }
 
-/** Range watches are limited because each one examines every change on the replicas that it follows. */
+/** The maximum number of range watches per node. Each one examines every change on the replicas that it follows. */
 const rangesMax = 100;
 /** The initial and maximum number of concurrent linearizable reads per watch. */
 const readsFirst = 4;
@@ -202,7 +202,7 @@ class ClientWatch {
     await this.#call.send({ changes, gap, synced, ...this.#known });
   }
 
-  /** The current bucket. Throws OperationError if it was deleted, or was recreated as a different kind of bucket. */
+  /** The current bucket. Throws OperationError if it was deleted, or if it switched to or from being linearizable. */
   get #bucket(): Bucket {
     const { name, conflictPolicy } = this.#target.bucket;
     const bucket = this.#deps.buckets.get(name);
@@ -255,8 +255,8 @@ class ClientWatch {
 
   /**
    * Reads a key through its leader, because the watched replica may hold a write that will never commit. The leader waits for
-   * in-flight writes, so the watch misses none that the replica has already stored. Returns `undefined` if the client has
-   * disconnected. Throws StatusError or OperationError if the key can't be read.
+   * in-flight writes, so the watch doesn't miss a committed write that the replica has already stored. Returns `undefined` if the
+   * client has disconnected. Throws StatusError or OperationError if the key can't be read.
    */
   async #readFromLeader(recordKey: Uint8Array): Promise<GetResponse | undefined> {
     const { env, keyOperations, tokens } = this.#deps;
@@ -298,7 +298,7 @@ function changeOf(recordKey: Uint8Array, state: GetResponse): KeyChange {
   return { key: splitRecordKey(recordKey), state: { ...state, report: undefined }, replayed: false };
 }
 
-/** Converts a leader's timeout, which means that it found no majority, to a retryable UNAVAILABLE error. */
+/** Converts a read error to a status. A timeout means that the leader couldn't reach a majority, so it becomes UNAVAILABLE. */
 function unreadable(error: OperationError | StatusError): StatusError {
   const item = error instanceof StatusError ? error.item : itemStatusOf(error.failure, attempt);
   if (item.code !== status.DEADLINE_EXCEEDED) return new StatusError(item);

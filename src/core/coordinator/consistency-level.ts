@@ -61,8 +61,8 @@ export function quorumOf(n: number): number {
 }
 
 /**
- * Returns how many of the other N - 1 replicas must return intact records before they may replace a corrupt one. This reaches a
- * member of every majority that included the corrupt replica, so no write that it acknowledged is lost.
+ * Returns how many of the other N - 1 replicas must return intact records before a corrupt record may be replaced. That many
+ * replicas overlap with every majority that included the corrupt replica, so no acknowledged quorum write is lost.
  */
 export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
@@ -80,7 +80,8 @@ export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly
 
 /**
  * Returns the responses that an operation needs from each of the key's replica sets. The strength has already been validated
- * against the bucket's N. If N is decreasing and a set is too small for the strength, all of its replicas suffice.
+ * against the bucket's N. While N is being lowered, a set may have fewer replicas than the strength requires. In that case,
+ * responses from all replicas in the set are enough.
  */
 export function requirementOf(
   strength: Strength,
@@ -138,7 +139,7 @@ export function nearestReplicas(
   return lackingGroup(groups, isChosen) === undefined ? chosen : undefined;
 }
 
-/** Sets of replicas are stored as bitmasks, which limits their size. */
+/** The maximum number of replicas per key. The limit exists because replica sets are stored as bitmasks. */
 export const replicasMax = 30;
 export const allBits = -1;
 

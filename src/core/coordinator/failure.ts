@@ -81,7 +81,7 @@ export type Failure =
       readonly answered: number;
       readonly failures: readonly ReplicaFailure[];
     }
-  /** The key's state forbids the operation. The client can continue with the context of `record`. */
+  /** The operation conflicts with the key's current state. The client can resolve this using the context of `record`. */
   | {
       readonly kind: 'conflict' | 'key-exists' | 'type-mismatch' | 'too-many-siblings';
       readonly record: VersionedRecord | undefined;
@@ -104,7 +104,7 @@ export type Failure =
   | { readonly kind: 'contention' }
   /** There is no record of whether an earlier attempt was applied. This attempt did nothing. */
   | { readonly kind: 'request-forgotten' }
-  /** The counter doesn't know the writer of the running total. If `unknown`, an earlier attempt may have been counted. */
+  /** The counter doesn't know the running total's writer. If `outcome` is `unknown`, an earlier attempt may have been counted. */
   | { readonly kind: 'writer-expired'; readonly outcome: 'not-applied' | 'unknown' }
   /** A gRPC library retried a write that has no request ID. The retry did nothing, but the original may have been applied. */
   | { readonly kind: 'retried-without-id' }
@@ -113,8 +113,8 @@ export type Failure =
   /** An operation of the same kind is already running. `problem` identifies it. */
   | { readonly kind: 'operation-running'; readonly problem: string }
   /**
-   * A membership change was rejected because it is invalid (`request`), is not possible right now (`state`), or too few members
-   * responded (`unreachable`, in which case it may still start). `problem` includes the remedy.
+   * A membership change was rejected. `cause` says why: the change is invalid (`request`), it is not possible right now (`state`),
+   * or too few members responded (`unreachable`). In the last case the change may still start. `problem` includes the remedy.
    */
   | {
       readonly kind: 'change-refused';

@@ -6,11 +6,11 @@
 import { assert } from '../assert.ts';
 
 export interface LatencyWindowOptions {
-  /** Defaults to 256, which is enough for a 95th percentile and cheap enough to sort periodically. */
+  /** The window size. The default of 256 samples is enough for a 95th percentile and cheap enough to sort periodically. */
   readonly samplesMax?: number;
-  /** Older samples are ignored, so that a slow period is eventually forgotten. Defaults to 10 s. */
+  /** The maximum age of a sample, so that a slow period is eventually forgotten. Defaults to 10 s. */
   readonly ageMsMax?: number;
-  /** The number of new samples before the percentile is recomputed, which costs more than ten reads. Defaults to 256. */
+  /** The number of new samples after which the percentile is recomputed. Sorting is expensive, so it defaults to 256. */
   readonly refreshEvery?: number;
 }
 
@@ -47,7 +47,7 @@ export class LatencyWindow {
     if (this.#percentile !== undefined) this.#percentile.fresh++;
   }
 
-  /** `undefined` before the first sample. */
+  /** The smoothed mean latency, or `undefined` before the first sample. */
   get smoothedMs(): number | undefined {
     return this.#smoothedMs;
   }

@@ -72,9 +72,9 @@ export class ReadCore {
   readonly #options: ReadCoreOptions;
   /** The replicas that were queried, as a bitmask over the candidates. */
   #askedBits = 0;
-  /** The replicas with an outstanding request. Responses from other replicas are ignored, so nothing counts twice. */
+  /** The replicas with an outstanding request. Responses from any other replica are ignored, so no response counts twice. */
   #awaitedBits = 0;
-  /** The awaited replicas that have sent a digest and whose record is being fetched. */
+  /** The replicas that have sent a digest and whose full record is being fetched. */
   #fetchingBits = 0;
   #respondedBits = 0;
   #failedBits = 0;
@@ -149,8 +149,8 @@ export class ReadCore {
   }
 
   /**
-   * Handles an acknowledged repair. `held` is set if the replica dropped requests that it knew were superseded. The other replicas
-   * are then repaired with that record.
+   * Handles an acknowledged repair. `held` is the replica's resulting record, and is set only if the replica dropped writes that it
+   * knew were superseded. The other replicas are then repaired with that record.
    */
   repaired(from: NodeId, held?: Held): void {
     const sent = this.#repairing?.get(from);
@@ -162,7 +162,7 @@ export class ReadCore {
     }
     const response = this.#responses.get(from);
     if (response === undefined) return;
-    // The replica has what it was sent, but not what later responses added. The next repair sends the rest.
+    // The replica has the record that was sent, which may lack versions from later responses. The next repair sends those.
     this.#responses.set(from, { ...(held ?? sent), firstDigest: response.firstDigest, full: true });
     this.#merged = undefined;
   }
@@ -258,7 +258,7 @@ export class ReadCore {
     return this.#responses.size;
   }
 
-  /** The counts of the first group with too few responses, or of the first group if the level is met. */
+  /** The response counts of the first group that has too few responses, or of the first group if the level is met. */
   get shortfall(): { readonly required: number; readonly answered: number } {
     const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
     const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
@@ -274,7 +274,7 @@ export class ReadCore {
     return { kind: 'ask', records: first.slice(0, 1), digests: first.slice(1) };
   }
 
-  /** No response covers `minContext` yet. Queries all remaining replicas and gives up only after all have responded. */
+  /** Called when no response covers `minContext`. Queries all remaining replicas, and gives up only after all have responded. */
   #reach(): ReadStep {
     const rest = this.#unasked(this.#options.candidates.length);
     if (rest.length > 0) return this.#ask(rest);
@@ -352,7 +352,7 @@ export class ReadCore {
     this.#restored.set(node, digest);
   }
 
-  /** Returns the fewest, most preferred replicas to query so that every group can be met, or `undefined` if too few remain. */
+  /** Returns the fewest additional replicas needed to satisfy every group, by preference, or `undefined` if too few remain. */
   #toAsk(promisedBits: number): readonly NodeId[] | undefined {
     const nodes: NodeId[] = [];
     let bits = promisedBits;
@@ -365,7 +365,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Returns the first unqueried replica that belongs to the most groups that `bits` does not satisfy. */
+  /** Returns the unqueried replica that is in the most groups not yet satisfied by `bits`. Ties go to the earlier candidate. */
   #mostHelpful(bits: number): NodeId | undefined {
     const { candidates } = this.#options;
     let best: NodeId | undefined;

@@ -52,11 +52,11 @@ export class WriteCore {
   #hintedBits = 0;
   #downBits = 0;
   #failures: ReplicaFailure[] | undefined;
-  /** The replicas that missed the write and have no fallback node yet, in the order in which they get one. */
+  /** The queue of replicas that missed the write and have not been assigned a fallback node yet. */
   #missing: NodeId[] | undefined;
   /** The target replica of each pending request to a fallback node. */
   #fallbackNodes: Map<NodeId, NodeId> | undefined;
-  /** The same target replicas as a bitmask. */
+  /** The target replicas in `#fallbackNodes`, as a bitmask. */
   #askedBits = 0;
   #nextFallback = 0;
 
@@ -99,8 +99,9 @@ export class WriteCore {
   }
 
   /**
-   * Returns the fallback nodes to contact now, each for a different replica: as many as the groups need if the remaining replicas
-   * can't meet the level. Each pair is returned once. Report each result with `fallbackStored` or `fallbackFailed`.
+   * Returns the fallback nodes to contact now, each paired with a different replica. It returns only as many as are needed to make
+   * up for the replicas that can't respond, and returns each pair only once. Report each result with `fallbackStored` or
+   * `fallbackFailed`.
    */
   fallbackNodes(): readonly FallbackNode[] {
     const { fallbacks = none } = this.#options;
@@ -154,7 +155,7 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // This counts both a silent replica and its fallback node, which is optimistic until one of them responds.
+      // A replica that hasn't responded is counted along with its fallback node, so this overestimates until one of them responds.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
@@ -167,7 +168,7 @@ export class WriteCore {
     return this.#silentBits === 0;
   }
 
-  /** The counts of the first group with too few responses, or of the first group if the level is met. */
+  /** The response counts of the first group that has too few responses, or of the first group if the level is met. */
   get shortfall(): { readonly required: number; readonly answered: number } {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
@@ -249,7 +250,7 @@ export class WriteCore {
     return this.#groupBits === undefined ? allBits : (this.#groupBits[at] as number);
   }
 
-  /** Marks a replica as having responded. Returns its bit, or 0 unless this is a replica's first response. */
+  /** Marks a replica as having responded. Returns its bit, or 0 if the node has already responded or is not a replica. */
   #firstResponse(node: NodeId): number {
     const bit = this.#bitOf(node) & this.#silentBits;
     this.#silentBits &= ~bit;

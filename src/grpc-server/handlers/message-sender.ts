@@ -1,9 +1,9 @@
 /**
  * Queues streamed responses and passes them to grpc-js one at a time.
  *
- * grpc-js ends a call on its own at the client's deadline or on a malformed request. It then writes its buffered messages after the
- * end, which destroys the HTTP/2 stream before the client gets a status. So grpc-js gets a message only when the stream can accept
- * it.
+ * grpc-js ends a call on its own at the client's deadline or on a malformed request. It then writes its buffered messages to the
+ * ended stream, which destroys the stream before the client gets a status. To prevent this, messages are passed to grpc-js only
+ * when the stream can accept them.
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
@@ -64,7 +64,7 @@ export class MessageSender {
     return this.#heldBytes;
   }
 
-  /** Ends the call after all queued messages. Later calls are ignored. */
+  /** Ends the call after all queued messages have been sent. Calling this again has no effect. */
   end(status: StatusObject | undefined): void {
     if (this.#ending !== undefined) return;
     this.#ending = { status };

@@ -10,7 +10,7 @@ import { hasReceivedRequest } from './grpc-js-call.ts';
 const timeout = /(\d{1,8})\s*([HMS])/;
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000 };
 const timerMsMax = 2 ** 31 - 1;
-/** This exceeds the lifetime of any connection. */
+/** The longest timeout that grpc-js can handle. It exceeds the lifetime of any connection. */
 const longestTimeout = '2147483S';
 
 /** Caps the timeout. grpc-js stores it in 32 bits, and would immediately end a call whose deadline is more than 24.8 days away. */
@@ -23,7 +23,7 @@ export function shortenTimeout(headers: IncomingHttpHeaders): void {
   }
 }
 
-/** The codes that grpc-js returns for a request that is too large, badly compressed or framed, or for an unknown method. */
+/** The codes that grpc-js returns if a request is too large, is badly compressed or framed, or names an unknown method. */
 const rejections: ReadonlySet<number> = new Set([
   status.RESOURCE_EXHAUSTED,
   status.UNIMPLEMENTED,
@@ -55,7 +55,7 @@ export function completeStatus(
   };
 }
 
-/** grpc-js percent-encodes most messages, but not the one that echoes an unknown path. */
+/** Percent-decodes a status message if possible. grpc-js doesn't encode the message that echoes an unknown path. */
 function decoded(text: string): string {
   try {
     return decodeURI(text);

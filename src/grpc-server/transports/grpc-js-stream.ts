@@ -49,12 +49,12 @@ class GrpcJsStream extends Duplex implements StreamReceiver {
     session: Session,
     complete: (response: OutgoingHttpHeaders) => OutgoingHttpHeaders,
   ) {
-    // The stream is destroyed after its last frame is flushed, which is later than the last write.
+    // Disable `autoDestroy`, because the stream must outlive its last write until the last frame has been flushed.
     super({ autoDestroy: false });
     this.#stream = stream;
     this.#complete = complete;
     this.session = session;
-    // A write after the end or after a disconnect emits an error. `close` follows and ends the call.
+    // Ignore errors from writing to an ended or disconnected stream. The `close` event follows and ends the call.
     this.on('error', () => {});
   }
 

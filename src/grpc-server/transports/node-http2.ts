@@ -98,7 +98,7 @@ function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void 
   });
 }
 
-/** grpc-js can also enforce a maximum age, but it would abort long-lived streams without a status. */
+/** Enforces the maximum connection age. grpc-js has an option for this, but it aborts long-lived streams without a status. */
 function endSessionWhenOld(
   session: ServerHttp2Session,
   { env, endStreamsOf }: NodeHttp2Dependencies,
@@ -108,7 +108,7 @@ function endSessionWhenOld(
     env,
     {
       shutdown() {
-        // The `close` event fires shortly after the session is destroyed.
+        // The session may already be destroyed, because its `close` event fires slightly later.
         if (session.destroyed) return;
         session.goaway(constants.NGHTTP2_NO_ERROR, windowMax, Buffer.from('max_age'));
         session.close();
@@ -179,7 +179,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
 
   listen(): void {
     const { stream } = this;
-    // The `close` event follows and ends the call.
+    // Ignore stream errors. The `close` event follows and ends the call.
     stream.on('error', ignore);
     stream.on('close', () => this.over());
     stream.on('data', (bytes: Buffer) => {
