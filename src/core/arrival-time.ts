@@ -18,7 +18,7 @@ export class ArrivalTime {
     this.#aliveMs = nowMs;
   }
 
-  /** Must be called several times within `stallMs`. */
+  /** Records that the process is running. Must be called several times per `stallMs` interval. */
   alive(nowMs: number): void {
     if (nowMs - this.#aliveMs > stallMs) {
       this.#stoodFromMs = this.#aliveMs;
@@ -29,7 +29,7 @@ export class ArrivalTime {
 
   /** The earliest time at which a message that is read at `nowMs` may have arrived. */
   earliest(nowMs: number): number {
-    // Sockets may be read before the timer that calls `alive`.
+    // After a pause, the event loop may read the sockets before it runs the timer that calls `alive`.
     this.alive(nowMs);
     return nowMs < this.#caughtUpMs ? this.#stoodFromMs : nowMs;
   }

@@ -1,6 +1,6 @@
 /**
- * Allocates small byte arrays from shared slabs. A separate array needs off-heap memory that is expensive to allocate, track and
- * free, and each operation creates about a dozen arrays.
+ * Allocates small byte arrays from shared slabs. An array with its own buffer needs off-heap memory, which is expensive to
+ * allocate, track and free, and each operation creates about a dozen arrays.
  */
 
 /** Larger slabs are allocated less often, but a long-lived slice then retains more memory. */

@@ -1,4 +1,4 @@
-/** Characters that a terminal interprets instead of displaying. Text from users must not reach a terminal with them. */
+/** Characters that a terminal interprets instead of displaying. They must be escaped before user-supplied text is printed. */
 
 /** C0 controls except tab and line feed, DEL, C1 controls, line and paragraph separators, and bidirectional overrides and isolates. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to find control characters
@@ -9,7 +9,7 @@ export function hasControls(text: string): boolean {
   return text.search(controls) >= 0;
 }
 
-/** Replaces each control character with an escape such as `\u001b`. The output of `JSON.stringify` keeps its meaning. */
+/** Replaces each control character with an escape such as `\u001b`. Escaping `JSON.stringify` output yields equivalent JSON. */
 export function escapeControls(text: string): string {
   return text.replace(controls, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

@@ -6,9 +6,9 @@ declare const brand: unique symbol;
 export type NodeId = string & { readonly [brand]: 'NodeId' };
 
 /**
- * A store's random ID, a positive integer below 2^53 that is saved in the store. A node gets a new one when its data directory is
- * emptied, restored or replaced, because it may have lost acknowledged writes. Dots switch to `nextReplicaId` when the store runs
- * out of epochs.
+ * A store's random ID, a positive integer below 2^53 that is saved in the store. A node gets a new ID when its data directory is
+ * emptied, restored or replaced, because the node may have lost acknowledged writes. When a store runs out of epochs, it uses
+ * `nextReplicaId` for its new dots.
  */
 export type ReplicaId = number & { readonly [brand]: 'ReplicaId' };
 

@@ -7,17 +7,17 @@
  * chapter 9). These classes copy their entries to a new Map before the chain gets long.
  */
 
-/** Entries are copied after this many additions, or after as many as there are entries, which keeps the amortized cost constant. */
+/** The minimum number of additions between copies. A larger map waits for one addition per entry, to amortize the cost. */
 const additionsMin = 128;
 
-/** Larger maps aren't copied, because that would delay every request. */
+/** Maps with more entries than this aren't copied, because the copy would block the event loop for too long. */
 const movedMax = 10_000;
 
 /** Behaves like a Map, including its order and its behavior during iteration. */
 export class RenewedMap<Key, Value> {
   #entries = new Map<Key, Value>();
   #additions = 0;
-  /** The number of active iterations. They wouldn't see changes to a new Map. */
+  /** The number of active iterators. The Map isn't replaced while there are any, because they would miss later changes. */
   #walks = 0;
 
   get size(): number {
@@ -48,7 +48,7 @@ export class RenewedMap<Key, Value> {
   }
 
   clear(): void {
-    // Active iterations must end here.
+    // Clear the Map in place if there are active iterators, so that they stop.
     if (this.#walks > 0) this.#entries.clear();
     else this.#entries = new Map();
     this.#additions = 0;

@@ -1,6 +1,6 @@
 /**
  * Running time is the total time that processes have served a store. It pauses while no process runs, and never runs faster than
- * real time. Ages that decide whether data may be discarded use it, so that a wall-clock jump can't make data look old.
+ * real time. Kindred uses it to decide whether data is old enough to discard, so that a wall-clock jump can't make data look old.
  */
 
 /** The cap on the time between two clock readings. A longer gap means that the process was paused and received no messages. */
@@ -26,7 +26,7 @@ export class RunningTime {
     return Math.floor(this.#totalMs);
   }
 
-  /** Advances the running time to at least `totalMs`, because stored data already contains that time. */
+  /** Advances the running time to at least `totalMs`, a running time that was found in stored data. */
   atLeast(totalMs: number): void {
     if (totalMs > this.#totalMs) this.#totalMs = totalMs;
   }

@@ -4,8 +4,8 @@ interface WaitingGroup<Item> {
 }
 
 /**
- * Notifies all items that wait for the same promise with one callback. The records of a batch are stored together, and a promise
- * and closures for each record would cost more than the rest of its processing.
+ * Uses a single callback to notify all items that wait for the same promise. The records of a batch are stored together, and
+ * allocating a promise and closures for each record would cost more than the rest of the work on that record.
  */
 export class SharedWait<Item> {
   readonly #ended: (item: Item, error: unknown) => void;

@@ -7,7 +7,7 @@ export type AccessMode = 'open' | 'report' | 'enforce';
 
 export interface Grant {
   readonly verbs: readonly Verb[];
-  /** `*` matches all buckets. Without a prefix, it also matches the cluster. */
+  /** The bucket name, or `*` for all buckets. If there is no prefix, `*` also covers cluster-wide operations. */
   readonly bucket: string;
   /** The key prefix, with one character per byte. An empty prefix matches all keys. */
   readonly prefix: string;
@@ -30,15 +30,15 @@ export interface Identity {
 /** Cluster-wide limits per second. A missing field means no limit. */
 export interface Quota {
   readonly operations?: number;
-  /** Counts the keys and values that are read and written. */
+  /** The limit on the bytes of keys and values that are read and written. */
   readonly bytes?: number;
 }
 
-/** Limits that all callers share. */
+/** A bucket's limits, which all callers share. */
 export interface BucketQuota {
   readonly bucket: string;
   readonly quota: Quota;
-  /** The approximate storage limit, counting each key once. */
+  /** The approximate storage limit. Each key counts once, regardless of its number of replicas. */
   readonly storedBytes?: number;
 }
 
@@ -46,7 +46,7 @@ export interface AccessToken {
   /** 12 hexadecimal digits. */
   readonly id: string;
   readonly identity: string;
-  /** The hex SHA-256 of the whole token. Its secret has 256 random bits, so no salt is needed. */
+  /** The hex SHA-256 of the whole token. The token's secret has 256 random bits, so no salt is needed. */
   readonly hash: string;
   /** In Unix microseconds. */
   readonly createdAt: number;

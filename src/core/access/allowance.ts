@@ -1,6 +1,6 @@
 /**
- * A token bucket that holds one second of its rate. It can go into debt, because a response's size is known only afterward and a
- * single request may exceed the capacity. The next request then waits until the debt is paid.
+ * A token bucket that holds one second's worth of tokens. It can go into debt, because a response's size is known only afterward
+ * and a single request may exceed the capacity. The next request then waits until the debt is paid.
  */
 
 export class Allowance {

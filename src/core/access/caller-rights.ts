@@ -1,4 +1,4 @@
-/** A caller's permissions. Each check uses the current policy, because a call can outlive a policy. */
+/** A caller's permissions. Each check uses the current policy, because the policy can change during a call. */
 
 import type { Failure } from '../coordinator/failure.ts';
 import type { Caller } from '../tls/caller.ts';

@@ -29,7 +29,7 @@ export type ChangedAccess =
   /** `reason` includes advice. `cause` is `request` if the change is invalid under any policy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
 
-/** In characters of JSON. The cluster map is sent to every node and stored with every vote. */
+/** The maximum length of the policy's JSON. It is limited because the map is sent to every node and stored with every vote. */
 const policyLengthMax = 512 * 1024;
 const grantsMax = 32;
 const rolesMax = 16;

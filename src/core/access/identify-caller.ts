@@ -11,7 +11,7 @@ import type { PresentedCredentials } from './caller-rights.ts';
 import { permissionText, type Target, type Verb } from './permission.ts';
 import type { Rights } from './rights.ts';
 
-/** The result is valid until `untilMicros`. */
+/** The result of authentication, which is valid until `untilMicros`. */
 export type IdentifiedCaller =
   | {
       readonly kind: 'known';
@@ -31,7 +31,7 @@ export type IdentifiedCaller =
 export type VerifiedToken =
   | { readonly kind: 'valid'; readonly identity: string; readonly untilMicros: number }
   | { readonly kind: 'invalid'; readonly problem: string; readonly untilMicros: number }
-  /** The node lacks the token's key and can't reach the issuer. Another node may have the key. */
+  /** The node doesn't have the token's signing key and can't reach the issuer. Another node may have the key. */
   | { readonly kind: 'keys-unavailable'; readonly untilMicros: number };
 
 /** The cryptographic checks, which are injected into core. */
@@ -40,15 +40,15 @@ export interface TokenChecks {
   readonly idOf: (token: string) => string | undefined;
   readonly isSame: (token: string, stored: AccessToken) => boolean;
   /**
-   * Verifies an identity provider's token, or returns undefined if it wasn't checked. Absent if the node doesn't accept such
-   * tokens.
+   * Verifies an identity provider's token, or returns undefined if the node is too busy to check it. Absent if the node doesn't
+   * accept such tokens.
    */
   readonly verified?: ((token: string) => VerifiedToken | undefined) | undefined;
 }
 
 const forEver = Number.POSITIVE_INFINITY;
 const tokenRetryMs = 1_000;
-/** Clients wait this long even before they try another node, so it is short. */
+/** This delay is short, because clients apply it even when they retry on another node. */
 const otherNodeRetryMs = 50;
 
 export function identifyCaller(

@@ -59,7 +59,7 @@ export function onKey<Request extends { readonly key?: NamedKey | undefined }>(
   return { verb, on: ({ key }) => keyTarget(key) };
 }
 
-/** For the metadata that every client needs to route requests. */
+/** Admits callers that have any permission. Used for the metadata that every client needs to route requests. */
 export function onAnything<Request>(bucketOf?: (request: Request) => string): Permission<Request> {
   return {
     verb: 'any',

@@ -1,10 +1,11 @@
 /**
- * Decides how long a call may wait in a queue and still be worth serving. A queue that regularly empties only absorbs bursts, so it
- * may be long. A standing queue never empties, because calls arrive faster than they are served, and it only adds latency. See
- * Nichols and Jacobson, "Controlling Queue Delay" (2012), as adapted in Maurer, "Fail at Scale" (2015).
+ * Decides how long a call may wait in a queue and still be worth serving. A queue that empties regularly is just absorbing bursts,
+ * so it is allowed to be long. A standing queue never empties, because calls arrive faster than they are served, so it only adds
+ * latency. See Nichols and Jacobson, "Controlling Queue Delay" (2012), as adapted in Maurer, "Fail at Scale" (2015).
  *
- * The queue is measured only after serving some of it, and the time between two measurements is capped. This keeps a process that
- * was paused from mistaking its backlog for overload. A shrinking queue is never a standing queue, however long it takes to drain.
+ * The queue is measured only after some calls have been served, and the time between two measurements is capped. This keeps a
+ * process that was paused from mistaking its backlog for overload. A shrinking queue is never a standing queue, however long it
+ * takes to drain.
  */
 
 export interface ControlledDelayOptions {

@@ -23,7 +23,7 @@ export class FairQueue<Item> {
     return this.#size;
   }
 
-  /** The number of array slots in use, including served ones. Tests check that it stays bounded. */
+  /** The number of array slots in use, including those of items already served. Tests check that it stays bounded. */
   get slots(): number {
     let slots = this.#turns.length;
     for (const owner of this.#owners.values()) slots += owner.items.length;
@@ -65,7 +65,7 @@ export class FairQueue<Item> {
   }
 
   #clear(): void {
-    // Replace the map, because V8 would keep the capacity of a cleared one (core/renewed-map.ts).
+    // Create a new map, because V8 keeps a map's capacity after `clear` (core/renewed-map.ts).
     this.#owners = new Map();
     this.#turns = [];
     this.#nextTurn = 0;

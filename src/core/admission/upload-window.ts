@@ -20,7 +20,7 @@ export class UploadBudget {
     this.#left = bytes;
   }
 
-  /** Reserves all of the bytes or none of them. After a reservation, call `giveBack` once with the same number. */
+  /** Reserves all of the bytes or none of them. After a successful call, call `giveBack` once with the same byte count. */
   take(bytes: number): boolean {
     if (bytes > this.#left) return false;
     this.#left -= bytes;

@@ -178,8 +178,8 @@ export function latestOf(clock: VectorClock, replica: ReplicaId): Dot | undefine
 export interface OwnReplica {
   readonly replica: ReplicaId;
   /**
-   * Epochs below this one must not be reused, because the process may have sent dots that a crash then lost from its disk. 0 allows
-   * all epochs.
+   * The lowest epoch that may be reused, or 0 for no limit. The process may have sent dots from lower epochs to other replicas and
+   * then lost them in a crash.
    */
   readonly epochFloor: number;
   /** Forces a new epoch even if the last one could be reused. This is always safe. */
@@ -203,8 +203,8 @@ export function couldReuseDot(
 }
 
 /**
- * Returns true if `incoming`, the clock of a record or context, covers writes by this replica that its own record lacks. That
- * proves that the replica has lost data.
+ * Returns true if `incoming`, the clock of a record or context, covers writes that this replica made but that are missing from its
+ * local record. This proves that the replica has lost data.
  */
 export function provesAmnesia(
   local: VectorClock | undefined,
@@ -239,8 +239,8 @@ export function coordinatingActor(
 export const aheadMicrosMax = 10_000_000;
 
 /**
- * The maximum timestamp, in the year 2112. Clamping to it keeps a forged context from giving a record a time that no token can
- * hold.
+ * The maximum timestamp, in the year 2112. Timestamps are clamped to it, so that a forged context can't give a record a timestamp
+ * that is too large for a context token.
  */
 export const timeMicrosMax: number = 2 ** 52;
 
@@ -267,8 +267,8 @@ export class HybridClock {
   }
 
   /**
-   * Issues a timestamp later than `after` and at most `timeMicrosMax`. Timestamps are monotonic, except for those issued for an
-   * `after` that was too far ahead to adopt.
+   * Issues a timestamp later than `after` and at most `timeMicrosMax`. Timestamps are monotonic, unless `after` is too far ahead
+   * for the clock to adopt.
    */
   tick(after: number): number {
     // If `after` is too far ahead, this write must still win, but the node's clock doesn't advance.

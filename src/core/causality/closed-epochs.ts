@@ -9,13 +9,13 @@
 
 import { allWrites, type Dot, isClosed, type VectorClock } from './clocks.ts';
 
-/** Greater than any real epoch. A store that is compacted up to it will never write again. */
+/** Greater than any real epoch. An entry that is compacted up to this epoch means that its store will never write again. */
 export const lastEpoch = 0xffff_ffff;
 
 /**
- * Returns an epoch of the store such that, if a key has an entry at or below that epoch, all the key's writes in epochs older than
- * the entry are known here. `lastEpoch` means that the store is retired and all its writes are known. 0 means that nothing is
- * certain.
+ * Returns the highest epoch of a store that is safe for compaction: if a key has a clock entry at or below that epoch, this node
+ * has all of the key's writes from the store's epochs before that entry. `lastEpoch` means that the store is retired and all its
+ * writes are known. 0 means that nothing can be compacted.
  */
 export type CompleteTo = (replica: number) => number;
 
@@ -28,7 +28,7 @@ interface Clocked<Version extends Seen> extends Seen {
 }
 
 export function hasClosed(clock: VectorClock): boolean {
-  // An indexed loop, because this runs for every record that is written.
+  // Uses an indexed loop for speed, because this runs for every record that is written.
   for (let i = 0; i < clock.length; i++) if (isClosed(clock[i] as Dot)) return true;
   return false;
 }
@@ -55,7 +55,7 @@ export function withoutClosed<Version extends Seen>(
   return hasClosed(clock) ? leavingOut(versions, clock) : versions;
 }
 
-/** Separate from `withoutClosed`, which every write calls, because closures add a cost to each call. */
+/** Kept out of `withoutClosed`, which runs on every write, because a function that contains closures is slower to call. */
 function leavingOut<Version extends Seen>(
   versions: readonly Version[],
   clock: VectorClock,
@@ -97,7 +97,7 @@ function closedClock(clock: VectorClock, completeTo: CompleteTo): VectorClock {
 function closedTo(clock: VectorClock, first: number, end: number, completeTo: number): number {
   const oldest = clock[first] as Dot;
   if (completeTo === lastEpoch) return oldest.epoch === lastEpoch ? 0 : lastEpoch;
-  // Keep the newest epoch at or below `completeTo`, because its store may still write in it.
+  // Don't compact the newest epoch at or below `completeTo`, because the store may still be using that epoch.
   let opened = end - 1;
   while (opened > first && (clock[opened] as Dot).epoch > completeTo) opened--;
   const open = isClosed(oldest) ? first + 1 : first;

@@ -31,7 +31,7 @@ import {
 } from './record.ts';
 
 export interface UpdateIntent extends Update {
-  /** The state that removals apply to. If undefined, they apply to everything that a quorum of replicas has. */
+  /** The changes that the client has seen, which limit what it removes. If undefined, it removes whatever a quorum has. */
   readonly context: CausalContext | undefined;
   /** True if the request may have been sent before. */
   readonly isRetry: boolean;
@@ -106,7 +106,8 @@ export function decideUpdate(
   const known = local?.clock ?? emptyClock;
   const removes = changes.some(removesSeen);
   const seen = withKnownEpochs(context ?? emptyContext, known);
-  // If the context has epochs that are compacted only elsewhere, the local clock can't show that all their writes are here.
+  // If the context has compacted epochs that aren't compacted here, the local clock can't prove that this replica has all the
+  // writes from those epochs.
   const isTold = context !== undefined && seen === context;
   const needsQuorum = (removes && !isTold) || intent.isRetry;
   const isReached = !removes || clockReaches(known, seen);
@@ -122,7 +123,8 @@ export function decideUpdate(
   const grows = size > sizeOf(state?.fields ?? []);
   // Removals are always allowed.
   if (size > rules.membersMax && grows) return { kind: 'refused', why: 'too-many-members' };
-  // Any remaining plain versions are tombstones or expired. Last-write-wins must keep them, or the old value could reappear.
+  // Any remaining plain versions are tombstones or have expired. A last-write-wins bucket must keep them, or the old value could
+  // reappear.
   const versions = rules.bucket.conflictPolicy === 'last-write-wins' ? (local?.versions ?? []) : [];
   const record = { clock: withDot(known, dot), versions, state: next };
   const isRemoval = !grows && changes.length > 0 && changes.every(takesAway);
@@ -143,7 +145,7 @@ function earlierAttempt(
   return requests?.memory.attemptSeen(requests.recordKey, requestId, record);
 }
 
-/** Returns true if the change is an observed removal. Removal from a once-set isn't one, because it is unconditional. */
+/** Returns true if the change removes only what the client has seen. Removal from a once-set is unconditional instead. */
 function removesSeen(change: Change): boolean {
   switch (change.type) {
     case 'remove':

@@ -102,9 +102,9 @@ export type WriteDecision =
       readonly kind: 'refused';
       /**
        * `context-not-reached` means that this replica must catch up first. Either the context has compacted epochs that aren't
-       * compacted here and the other replicas haven't been read yet, or it has a single dot that hasn't arrived. A clock can't
-       * cover that dot without the actor's earlier writes, so its version would later reappear as a sibling of the write that
-       * superseded it.
+       * compacted here and the other replicas haven't been read yet, or it has an individual dot that this replica hasn't received.
+       * A clock can't cover that dot without also covering the actor's earlier writes, so the missing version would arrive later
+       * and become a sibling of the write that superseded it.
        */
       readonly why:
         | 'key-exists'
@@ -122,8 +122,8 @@ export interface WriteRules {
   readonly nowMicros: number;
   readonly requests?: KeyRequests | undefined;
   /**
-   * True if the replica must catch up when the context has epochs that aren't compacted here. Otherwise the writer is assumed to
-   * have seen the local writes of those epochs.
+   * True if the replica must catch up when the context has compacted epochs that aren't compacted here. If false, the writer is
+   * assumed to have seen all the writes that this replica has from those epochs.
    */
   readonly needsClosed?: boolean;
   /** True if this replica has just merged the records of a quorum. */
@@ -180,7 +180,7 @@ export function decideWrite(
   // In last-write-wins buckets, contexts don't supersede anything.
   if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
   if (causality.kind === 'context' && intent.expiry.kind === 'keep' && !clockReaches(known, seen)) {
-    // This replica may not have the version whose expiry the write keeps.
+    // The write inherits the expiry of a version that this replica may not have received yet.
     return { kind: 'refused', why: 'context-not-reached' };
   }
   if ((value === undefined || causality.kind === 'context') && mustCatchUp(local, seen, intent, rules))
@@ -192,7 +192,7 @@ export function decideWrite(
   }
   // A write that doesn't increase the number of siblings is always accepted, so that conflicts can be resolved.
   if (!lastWriteWins && held.length - superseded.length + 1 > rules.bucket.siblingsMax) {
-    // Count siblings as readers see them, once per request.
+    // Count siblings as readers see them: all attempts at one request count as one sibling.
     const kept = held.filter((version) => !superseded.includes(version));
     const siblings = distinctVersions({ versions: kept }).length + 1;
     if (siblings > rules.bucket.siblingsMax && siblings > distinctVersions({ versions: held }).length)
@@ -226,9 +226,10 @@ export function decideWrite(
 }
 
 /**
- * Returns true if a delete, or a put with a context, must catch up with its writer because the key may hold a counter. Deleting a
- * counter records its total, so the delete needs that total, from a quorum if the key is unknown here. A put must not replace a
- * counter, so the replica reads the other replicas once and exposes anything it missed as a sibling.
+ * Returns true if the key may hold a counter, so that this replica must catch up before it applies a delete or a put with a
+ * context. Deleting a counter records the counter's total, so the replica needs that total, and reads it from a quorum if it
+ * doesn't have the key. A put must not replace a counter, so the replica reads the other replicas once, and anything that it still
+ * lacks becomes a sibling.
  */
 function mustCatchUp(
   local: VersionedRecord | undefined,
@@ -265,8 +266,8 @@ function seenBy(causality: Causality, local: VersionedRecord | undefined): Causa
 }
 
 /**
- * Replaces the context's compacted entries that aren't compacted here with the local entries that they cover. Otherwise a client
- * could forge a compacted entry and hide future writes.
+ * Replaces each compacted entry of the context that the local clock doesn't cover with the local entries from the same epochs.
+ * Otherwise a client could forge a compacted entry and hide future writes.
  */
 export function withKnownEpochs(seen: CausalContext, known: VectorClock): CausalContext {
   if (!hasClosed(seen.clock)) return seen;

@@ -130,7 +130,7 @@ export function encodedLength(record: VersionedRecord): number {
   return lengthOf(record, clockLength(clock)) + (state === undefined ? 0 : encodedState(state, clock).length);
 }
 
-/** Excludes the CRDT state. `openLength` is the result of `clockLength`. */
+/** Returns the encoded length without the CRDT state. `openLength` is the result of `clockLength`. */
 function lengthOf({ clock, versions }: VersionedRecord, openLength: number): number {
   const hasClosed = openLength === 0;
   let length = 1 + crcLength + varintLength(versions.length);
@@ -154,7 +154,7 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
 const scratch = new ScratchWriter();
 const nothing = new Uint8Array(0);
 
-/** The result is valid until the next call. Measuring a state would cost as much as encoding it. */
+/** The result is valid until the next call. It uses a scratch buffer, because measuring a state costs as much as encoding it. */
 function encodedState(state: TypedState, clock: VectorClock): Uint8Array {
   scratch.clear();
   encodeState(state, new StateWriter(scratch, clock));
@@ -270,8 +270,8 @@ function closedIndexOf(clock: VectorClock, dot: Dot): number {
  * A context token is opaque to clients. It is bound to one key of one cluster, because another key's clock would supersede values
  * that the client never read.
  *
- * Format 1: u8 format, 8 bytes binding, varint latest written-at, the clock, the single dots encoded as a clock, u32 CRC-32. Format
- * 2 has a compacted clock. The checksum detects corruption but isn't a signature (see SECURITY.md).
+ * Format 1: u8 format, 8 bytes binding, varint latest written-at, the clock, the individual dots encoded as a clock, u32 CRC-32.
+ * Format 2 has a compacted clock. The checksum detects corruption but isn't a signature (see SECURITY.md).
  */
 const tokenFormat = 1;
 const closedTokenFormat = 2;
@@ -281,14 +281,14 @@ const bindingLength = 8;
 const tokenCounterMax = 2 ** 48;
 
 /**
- * Returns true if a client may send this dot. Linearizable revisions can be larger: they skip ahead, and never continue from a
- * client's value.
+ * Returns true if a client may send this dot. Revisions of linearizable keys have a higher limit, because they can skip ahead and
+ * no store derives its next revision from one that a client sent.
  */
 export function isCounterInBounds({ replica, counter }: Dot): boolean {
   return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);
 }
 
-/** Enough for about 300 actors. */
+/** The maximum size of a context token, which is enough for about 300 actors. */
 export const contextBytesMax = 4096;
 
 export function contextLength(context: CausalContext): number {
@@ -369,7 +369,7 @@ export class ContextTokens {
     return encodeContext(context, this.#binding(recordKey), this.#crc32);
   }
 
-  /** Returns undefined for an empty token. Throws an OperationError that names `field` for an invalid one. */
+  /** Returns undefined for an empty token. If the token is invalid, throws an OperationError that names `field`. */
   decode(token: Uint8Array, recordKey: Uint8Array, field: string): CausalContext | undefined {
     if (token.length === 0) return undefined;
     if (token.length > contextBytesMax) {

@@ -1,4 +1,4 @@
-/** Decides whether a write adds data to a key, which a full bucket rejects. Clocks, tombstones and request IDs don't count. */
+/** Detects writes that add data to a key, which a full bucket rejects. Clocks, tombstones and request IDs don't count as data. */
 
 import { ByteMeter } from '../binary.ts';
 import { encodeFields, sizeOf } from '../crdt/fields.ts';
@@ -6,7 +6,7 @@ import { StateWriter } from '../crdt/state-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
 import { isLive, type VersionedRecord } from './record.ts';
 
-/** The extra bytes allowed for the dots and longer numbers of an in-place change, such as a counter increment. */
+/** How many bytes an in-place change, such as a counter increment, may add for dots and longer numbers. */
 export const bytesInPlaceMax = 16;
 
 export function growsRecord(before: VersionedRecord | undefined, after: VersionedRecord): boolean {

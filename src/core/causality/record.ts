@@ -42,7 +42,7 @@ export interface Version {
   readonly value: Uint8Array | undefined;
   /** The hybrid timestamp in Unix microseconds. It orders writes only in last-write-wins buckets. */
   readonly writtenAt: number;
-  /** In Unix microseconds. After this time the version reads as a tombstone with the same dot, but its bytes don't change. */
+  /** The expiry in Unix microseconds. An expired version reads as a tombstone with the same dot, but its bytes don't change. */
   readonly expiresAt: number | undefined;
   /** 16 bytes chosen by the client and reused for every retry. */
   readonly requestId: Uint8Array | undefined;
@@ -53,7 +53,7 @@ export interface VersionedRecord {
   readonly clock: VectorClock;
   /** Sorted by dot. */
   readonly versions: readonly Version[];
-  /** The key's CRDT state. Versions coexist with it only if they were written concurrently. */
+  /** The key's CRDT state. A record has both a state and versions only if they were written concurrently. */
   readonly state?: TypedState | undefined;
 }
 
@@ -115,7 +115,7 @@ export function coordinatingReplicasOf({ clock, versions, state }: VersionedReco
   return state === undefined ? versions.map(({ dot }) => dot) : clock;
 }
 
-/** The last-write-wins order. It is total because dots are unique. */
+/** Compares versions in last-write-wins order. The order is total because dots are unique. */
 export function compareWritten(a: Version, b: Version): number {
   return a.writtenAt - b.writtenAt || compareDots(a.dot, b.dot);
 }
@@ -127,8 +127,8 @@ export function versionOfRequest(record: VersionedRecord, requestId: Uint8Array)
 }
 
 /**
- * Returns the versions that readers see. Of several attempts at one request, keeps the one that expires last, with ties going to
- * the smallest dot. The record's clock covers the hidden attempts, so a write with the reader's context supersedes them too.
+ * Returns the versions that readers see. If a request has several attempts, keeps the one that expires last, or the smallest dot on
+ * a tie. The record's clock covers the hidden attempts, so a write with the reader's context supersedes them too.
  */
 export function distinctVersions({ versions }: Pick<VersionedRecord, 'versions'>): readonly Version[] {
   if (versions.length < 2) return versions;
@@ -161,7 +161,7 @@ export function siblingsIncluding(record: VersionedRecord, written: Dot): number
   return distinctVersions(record).length + (hasLiveState(record, version.writtenAt) ? 1 : 0);
 }
 
-/** Returns the versions that the other side either has too or hasn't seen. */
+/** Returns the versions that survive a merge: those that both records have, and those that one record hasn't seen yet. */
 function survivors(a: VersionedRecord, b: VersionedRecord): Version[] {
   const kept = a.versions.filter((version) => holds(b, version.dot) || !covers(b.clock, version.dot));
   for (const version of b.versions) {
@@ -211,8 +211,9 @@ export function sameBody(a: Uint8Array | undefined, b: Uint8Array | undefined): 
 export interface CausalContext {
   readonly clock: VectorClock;
   /**
-   * Single dots that the clock doesn't cover, sorted, at most one per actor. A write's response must cover the write but not its
-   * actor's earlier, unread siblings, and (actor, 5) in the clock would also cover (actor, 4).
+   * Individual dots that the clock doesn't cover, sorted, with at most one per actor. The context returned for a write must cover
+   * that write, but not earlier siblings by the same actor that the writer never read. A clock can't express this, because (actor,
+   * 5) would also cover (actor, 4).
    */
   readonly dots: readonly Dot[];
   /** The latest timestamp among the versions seen. A last-write-wins write with this context is ordered after them. */
@@ -234,7 +235,7 @@ export function contextAfterWrite(seen: CausalContext, written: Dot, writtenAt: 
   const isNext = counterOf(seen.clock, written) === written.counter - 1;
   if (isNext) return { clock: withDot(seen.clock, written), dots: seen.dots, writtenAt: latest };
   if (covers(seen.clock, written)) return { clock: seen.clock, dots: seen.dots, writtenAt: latest };
-  // Only each actor's latest single dot is needed, because a write based on this context supersedes the previous one.
+  // Keep only each actor's latest individual dot, because a writer that continues from its own write has superseded that write.
   return { clock: seen.clock, dots: withDot(seen.dots, written), writtenAt: latest };
 }
 

@@ -33,11 +33,11 @@ import { mergeRecords, sameRequest, type Version, type VersionedRecord } from '.
 /** A version that was created for a request. It may have been superseded since. */
 export interface RememberedAttempt {
   readonly dot: Dot;
-  /** The hash of the writer's clock, which takes a tenth of the clock's memory. Duplicates have equal clocks. */
+  /** The hash of the writer's clock, which needs only a tenth as much memory as the clock. Duplicates have equal clocks. */
   readonly clockHash: number;
   /** The CRC-32 and length of the encoded value, or -1 for a delete. A retry must match it. */
   readonly fingerprint: number;
-  /** The hybrid timestamp. A write that uses the context returned to a retry must be ordered after it. */
+  /** The attempt's timestamp. A write that uses the context returned by a retry must be ordered after this timestamp. */
   readonly writtenAt: number;
 }
 
@@ -61,7 +61,7 @@ interface Entry extends RememberedAttempt {
   retries: RememberedAttempt[] | undefined;
 }
 
-/** The limit per request. Each replica creates at most one attempt, unless it loses the key. */
+/** The maximum number of attempts cached per request. Each replica creates at most one attempt, unless it loses the key. */
 const attemptsMax = 16;
 const none: readonly never[] = [];
 
@@ -70,8 +70,8 @@ export class RequestMemory {
   readonly #options: RequestMemoryOptions;
   readonly #entries = new Map<string, Entry>();
   /**
-   * The eviction queue, with its head at `#oldest`. Iterating over the Map would first skip all deleted slots, which takes longer
-   * than a write.
+   * The eviction queue, with its head at `#oldest`. Finding the oldest entry by iterating over the Map would have to skip all its
+   * deleted slots, which takes longer than a write.
    */
   #byAge: Entry[] = [];
   #oldest = 0;
@@ -90,8 +90,8 @@ export class RequestMemory {
   }
 
   /**
-   * Caches the record's versions, and its updates that the local clock `known` doesn't cover. Call this before a merge, which may
-   * drop versions.
+   * Caches the record's versions, plus any of its CRDT updates that the local clock `known` doesn't cover. Call this before a
+   * merge, because a merge may drop versions.
    */
   learn(recordKey: Uint8Array, { versions, state }: VersionedRecord, known: VectorClock = emptyClock): void {
     for (const version of versions) this.remember(recordKey, version);
@@ -148,8 +148,8 @@ export class RequestMemory {
   }
 
   /**
-   * Returns the attempt with the smallest dot that the record's clock covers. An attempt that isn't covered doesn't count, because
-   * it is still being written or was lost with a corrupt record.
+   * Returns the attempt with the smallest dot among those that the record's clock covers. Other attempts are ignored, because they
+   * are still being written or were lost with a corrupt record.
    */
   attemptSeen(
     recordKey: Uint8Array,
@@ -214,11 +214,11 @@ export function hasSeenRequest(
 }
 
 /**
- * Removes the versions whose request was superseded (R2) from the merge of `a` and `b`, but never the last version. A request was
- * superseded if one of the version's duplicates meets either condition:
- * - The clock of another request's version covers the duplicate.
- * - `a` or `b` covers the duplicate but has neither it nor a smaller one. Release 0.1 keeps only the smallest duplicate, and
- *   treating the larger ones as superseded would lose such a node's only copy.
+ * Removes the versions whose request was superseded (R2) from the merge of `a` and `b`, but always keeps at least one version. A
+ * request was superseded if one of the version's duplicates meets either condition:
+ * - A version from another request has a clock that covers the duplicate.
+ * - `a` or `b` covers the duplicate, but holds neither that duplicate nor one with a smaller dot. Release 0.1 keeps only the
+ *   duplicate with the smallest dot, so treating the others as superseded would discard the only copy on a 0.1 node.
  */
 export function withoutReplaced(
   merged: VersionedRecord,
@@ -242,7 +242,7 @@ export function withoutReplaced(
   return { ...merged, versions: kept.length > 0 ? kept : versions.slice(-1) };
 }
 
-/** Returns true if a write that the record has seen superseded this duplicate. */
+/** Returns true if the record shows that this duplicate was superseded. */
 function hasReplaced(record: VersionedRecord, version: Version, duplicate: Dot): boolean {
   return (
     covers(record.clock, duplicate) &&
@@ -278,9 +278,9 @@ function areDuplicates(a: Version, b: Version): boolean {
 }
 
 /**
- * Merges a received record into the local one and drops superseded requests. If the sender has writes by this replica that the
- * replica has lost, also adds a new epoch (counter 1, no version), so that later writes can't reuse the lost dots. Epochs below the
- * floor don't need this, because they are never reused.
+ * Merges a received record into the local one and drops superseded requests. If the received record has writes that this replica
+ * made and then lost, also adds a new epoch (counter 1, no version), so that later writes can't reuse the lost dots. Epochs below
+ * the epoch floor don't need this, because they are never reused.
  */
 export function receiveRecord(
   local: VersionedRecord | undefined,

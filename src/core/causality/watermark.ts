@@ -1,4 +1,4 @@
-/** A store's watermark is a durable upper bound of its hybrid clock. After a restart the clock resumes from it, so no time repeats. */
+/** A store's watermark is a durable upper bound on its hybrid clock. The clock restarts from it, so timestamps never repeat. */
 
 export const watermarkEveryMs = 1_500;
 
@@ -7,8 +7,9 @@ const aheadOfWallMicros = 5_000_000;
 const aheadOfHybridMicros = 500_000;
 
 /**
- * The watermark leads the wall clock, which the hybrid clock follows. A large lead over the hybrid clock would accumulate with every
- * restart. It increases even if the wall clock moves back, because peers use it to detect a rollback (membership/store-witness.ts).
+ * Returns the next watermark, which stays ahead of both clocks. Its lead over the hybrid clock is small, because that lead
+ * accumulates with every restart. The watermark increases even if the wall clock moves back, because peers use it to detect a
+ * rollback (membership/store-witness.ts).
  */
 export function nextWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
   return Math.max(wallMicros + aheadOfWallMicros, hybridMicros + aheadOfHybridMicros, storedMicros + 1);

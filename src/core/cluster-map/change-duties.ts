@@ -8,12 +8,12 @@ import { bucketsToForget } from './deleted-buckets.ts';
 /** The partitions that a member gains in a change. */
 export interface CopyPlan {
   readonly incoming: ReadonlySet<PartitionId>;
-  /** The incoming partitions that haven't been copied yet. The copy removes each one when it's complete. */
+  /** The incoming partitions that haven't been copied yet. Each partition is removed once its copy is complete. */
   readonly missing: Set<PartitionId>;
   isEpochFloorRaised: boolean;
 }
 
-/** `previous` is the plan from an earlier map of the same change. Partitions that it completed aren't copied again. */
+/** `previous` is the plan from an earlier map of the same change. Partitions that were copied under it aren't copied again. */
 export function planCopy(
   self: NodeId,
   changed: readonly ChangedPartition[],
@@ -35,22 +35,23 @@ export function planCopy(
 
 /**
  * Returns true if the member must raise its epoch floor before copying, because it may have written some of the incoming keys when
- * it last held them. A new floor saves it from opening an epoch for each key, which all replicas would have to store. The floor
- * rises only once per change, because it lengthens the clock of every key that the member writes afterward.
+ * it was last their replica. Without a higher floor, it would have to open a new epoch for each key, and all replicas would have to
+ * store that entry. The floor rises only once per change, because each increase adds a clock entry to every key that the member
+ * writes afterward.
  */
 export function mustRaiseEpochFloor({ missing, isEpochFloorRaised }: CopyPlan): boolean {
   return missing.size > 0 && !isEpochFloorRaised;
 }
 
-/** Returns true if the member must complete an exchange with the partition's current replicas before `step` can end. */
+/** Returns true if the member must complete anti-entropy with the partition's current replicas before `step` can end. */
 export function mustCompare(
   self: NodeId,
   step: ChangeStep,
   ownerClass: OwnerClass,
   changed: ChangedPartition,
 ): boolean {
-  // A bucket whose replication factor changes gets new Merkle trees, which are built from disk. An exchange in the copy phase
-  // ensures that the joint phase doesn't have to wait for them.
+  // A bucket whose replication factor changes gets new Merkle trees, which are built from disk. Running an exchange in the copy
+  // phase ensures that the trees are ready before the joint phase.
   const hasNewTrees = step === 'copy' && ownerClass > copiesMax;
   return step === 'both' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);
 }
@@ -58,7 +59,8 @@ export function mustCompare(
 /**
  * Returns true if a member must drop the records that it doesn't own under `next` before adopting that map. A member that skips
  * maps may have missed the end of a change, because it was declared lost or its disk was restored. Keeping those records could
- * resurrect deleted values if it regains their keys. In the cleanup phase, it must transfer them first.
+ * resurrect deleted values if the member later regains their keys. If `next` is in the cleanup phase, the member must transfer the
+ * records before it drops them.
  */
 export function mustDropBeforeAdopting(
   next: Pick<ClusterMap, 'number' | 'change'>,
@@ -68,8 +70,9 @@ export function mustDropBeforeAdopting(
 }
 
 /**
- * Returns true if a starting node may replace its `stored` map with the map that it received when joining. It may not if it could
- * hold deleted buckets or records that it no longer owns. It then drops that data at runtime, when it adopts the newer map.
+ * Returns true if a starting node may replace its `stored` map with the map that it received when joining. Returns false if the
+ * node might hold deleted buckets or records that it no longer owns. In that case, the node drops that data after startup, when it
+ * adopts the newer map.
  */
 export function mayStartWithJoinedMap(
   joined: Pick<ClusterMap, 'number' | 'deleted'>,

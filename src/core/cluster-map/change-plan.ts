@@ -1,6 +1,6 @@
 /**
- * Plans a membership change: computes the target arrangement for an operator's request and the data that must move. If a change is
- * in the copy phase, the new plan builds on that change's target and replaces it.
+ * Plans a membership change: computes the target arrangement for an operator's request, and which data must move. If a change is
+ * already in the copy phase, the new plan starts from that change's target and replaces the change.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -14,7 +14,7 @@ import { copiesLeft } from './copies-left.ts';
 export interface ChangeRequest {
   readonly add?: readonly MapMember[];
   readonly remove?: readonly NodeId[];
-  /** Pairs of a member and its replacement, which inherits its ring name and weight, and therefore its partitions. */
+  /** Pairs of a member and its replacement. The replacement inherits the member's ring name, weight and partitions. */
   readonly replace?: readonly (readonly [member: NodeId, by: MapMember])[];
   readonly weights?: Readonly<Record<string, number>>;
   readonly zones?: Readonly<Record<string, string>>;
@@ -156,12 +156,12 @@ function whyTaken({ present, change }: ClusterMap, id: NodeId): string {
   return `${id} is already a member; start the new node with another ID, or replace ${id}`;
 }
 
-/** Picks an unused ring name. The member's ID may be taken by a replacement that inherited it from a former node. */
+/** Picks an unused ring name. Another member may already use this ID as its ring name, inherited from a node that it replaced. */
 function withFreeRingName(member: MapMember, others: Iterable<MapMember>): MapMember {
   const taken = new Set([...others].map(ringNameOf));
   if (!taken.has(member.id)) return member;
   let count = 2;
-  // Node IDs never contain a dot, so this name can't collide with one.
+  // Node IDs never contain a dot, so this name can't collide with a node ID.
   while (taken.has(`${member.id}.${count}`)) count++;
   return { ...member, ringName: `${member.id}.${count}` };
 }

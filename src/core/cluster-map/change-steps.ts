@@ -2,8 +2,8 @@
  * The sequence of maps in a membership change:
  *   no change -> `copy` -> `both` (joint) -> `tidy` (cleanup) -> no change
  *
- * The joint phase falls back to the copy phase if a member is down, because it needs both replica sets for every request. An abort
- * is a cleanup phase that keeps the current replicas. Even an abort from the copy phase needs one, because members must drop the
+ * The joint phase needs both replica sets for every request, so it falls back to the copy phase if a member is down. An abort is a
+ * cleanup phase that keeps the current replicas. Even an abort from the copy phase needs a cleanup, because members must drop the
  * records that they copied before tombstones for those keys can be garbage-collected.
  */
 
@@ -24,7 +24,7 @@ export interface MemberReport {
   readonly done: boolean;
   /** A human-readable description of the remaining work. Empty when the member is done. */
   readonly waitsFor: string;
-  /** Reported once the member has finished the cleanup phase, and 0 if unknown. See `SettledStore`. */
+  /** The member's settled epoch (see `SettledStore`), which is 0 until the member has finished the cleanup phase. */
   readonly settledEpoch: number;
   /** The member has dropped all buckets that were deleted by maps up to this version. */
   readonly droppedUpTo: number;
@@ -70,7 +70,7 @@ export type NextStep =
   | { readonly kind: 'due'; readonly map: MapDraft };
 
 export interface ChangeReports {
-  /** Has no entry for members that didn't respond. */
+  /** The members' reports. Members that didn't respond have no entry. */
   readonly reports: ReadonlyMap<NodeId, MemberReport>;
   /** Returns how long a member has been unresponsive. */
   readonly awayMs: (node: NodeId) => number;
@@ -83,7 +83,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   const { step, other } = change;
   const needed = neededMembers(map, reports);
   const waits: string[] = [];
-  // In the copy phase, only target members have work to do. The rest must still be up, because the joint phase needs them all.
+  // In the copy phase, only the target's members have work to do. The others must be up, because the joint phase needs them.
   const busy = new Set(step === 'copy' ? other.members.map(({ id }) => id) : needed);
   for (const node of needed) {
     const report = reports.get(node);
@@ -106,7 +106,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
     case 'tidy': {
       const staying = new Set(present.members.map(({ id }) => id));
       const leaving = other.members.filter(({ id }) => !staying.has(id));
-      // The stores of departing members are stale from here on.
+      // Declare the stores of departing members lost, because they receive no more writes.
       const lost = lostWith(
         map,
         leaving.flatMap(({ id }) => reports.get(id)?.store ?? []),
@@ -146,7 +146,7 @@ export function followedBy(
   return { ...map, ...parts, number: map.number + 1 };
 }
 
-/** Returns the default replication factor, which tracks that of the `default` bucket. */
+/** Returns the cluster's default replication factor, which follows changes to the `default` bucket's factor. */
 function usualCopies({ replication, present }: ClusterMap, next: Arrangement): number {
   const copiesIn = ({ buckets }: Arrangement): number | undefined =>
     buckets.find(({ name }) => name === 'default')?.replication;

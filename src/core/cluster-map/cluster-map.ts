@@ -45,11 +45,14 @@ export interface VoterEntry {
 }
 
 /**
- * The store that votes for a member on linearizable keys. Any other store of that member lacks its promises and accepted writes, so
- * it can't vote until a map names it.
+ * The store that casts a member's vote on linearizable keys. Any other store of that member lacks this store's promises and
+ * accepted writes, so it can't vote until a map names it.
  */
 export interface VotingStore extends VoterEntry {
-  /** The replacement for `store`, which is lost. Until it is in sync, a decision needs a majority under both configurations. */
+  /**
+   * The replacement for a lost `store`. Until the replacement is in sync, a decision needs two majorities: one in the group with
+   * the old store, and one in the group with the new store.
+   */
   readonly next?: number;
   /** Set if an operator has accepted the loss of any data that only `store` held. */
   readonly isGivenUp?: true;
@@ -84,7 +87,7 @@ export interface ClusterMap {
   readonly settled?: readonly SettledStore[];
   /** See `deleted-buckets.ts`. Absent if no bucket was ever deleted. */
   readonly deleted?: readonly DeletedBucket[];
-  /** The stores that vote on linearizable keys (`voting-stores.ts`), sorted by node. Absent if there never was such a bucket. */
+  /** The stores that vote on linearizable keys (`voting-stores.ts`), sorted by node. Absent if no bucket was ever linearizable. */
   readonly voters?: readonly VotingStore[];
   /** Leaders of linearizable keys must use ballots above this one. See `roundsFromOf` and `revision-floor.ts`. */
   readonly roundsFrom?: number;

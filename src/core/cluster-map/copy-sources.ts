@@ -13,7 +13,7 @@ export interface CopyRequest {
   readonly counts: CopyCounts;
   /** Returns the replicas of a partition for each class of buckets that is being copied. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
-  /** True if the node lacks all of its keys, because it is joining or has lost its store. No quorum waits for it in that case. */
+  /** True if the node has no keys yet, because it is joining or has lost its store. No quorum waits for such a node. */
   readonly isUrgent: boolean;
 }
 
@@ -27,8 +27,8 @@ const nearFactor = 3;
 
 /**
  * Returns the nodes to copy a partition from, in order of preference. `owners` lists the current replicas of each incoming class of
- * buckets. Nodes that hold all classes are preferred. Nearby nodes rotate by partition, so that no single node serves the whole
- * copy and slows down its clients.
+ * buckets. Nodes that hold all classes are preferred. The order of the nearby nodes rotates with the partition, so that no single
+ * node serves the whole copy at the expense of its clients.
  */
 export function copySources(
   owners: readonly (readonly NodeId[])[],

@@ -1,16 +1,16 @@
 /**
- * A deleted bucket's name stays reserved until every member has dropped its records and hints. Otherwise, old values could reappear
- * in a new bucket with the same name.
+ * A deleted bucket's name stays reserved until every member has dropped the bucket's records and hints. Otherwise, old values could
+ * reappear in a new bucket with the same name.
  *
- * A restored store may still have the records, so the map remembers the deletion. A node that has not yet seen the name released
- * drops those records before it adopts the map.
+ * A restored store may still have the records, so the map remembers the deletion. If the name was released after a node's previous
+ * map, the node drops those records before it adopts the new map.
  */
 
 import type { NodeId } from '../identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
 import { type ClusterMap, membersOf } from './cluster-map.ts';
 
-/** Returns a map that releases bucket names, or `undefined` if none is ready. All reports must have been requested under `map`. */
+/** Returns a map that releases bucket names, or `undefined` if none can be. All reports must have been requested under `map`. */
 export function mapWithFreeNames(
   map: ClusterMap,
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'number' | 'droppedUpTo'>>,

@@ -29,7 +29,7 @@ export function recoveredMap(
   lost: {
     readonly nodes: readonly NodeId[];
     readonly stores: readonly number[];
-    /** Survivors that no longer have their voting store for linearizable keys. Data that only those stores held is abandoned. */
+    /** Survivors that have lost the store that voted on linearizable keys. Data that only those stores held is abandoned. */
     readonly forgetful?: readonly NodeId[];
   },
 ): MapDraft {
@@ -47,14 +47,14 @@ export function recoveredMap(
 }
 
 /**
- * Detects a split cluster: `other` comes from members that `own` declares lost, and it declares this store lost in turn. Each side
- * then continues independently, because adopting the other's map would discard all of this side's data.
+ * Detects a split cluster: `other` comes from members that `own` declares lost, and `other` declares this store lost. Each side
+ * then continues independently, because adopting the other side's map would discard all of this side's data.
  */
 export function isFromOtherSideOfSplit(
   other: Pick<ClusterMap, 'lost'>,
   own: Pick<ClusterMap, 'lost'>,
   store: number,
 ): boolean {
-  // The list of lost stores only grows, so every later map of this side would include all of ours.
+  // The list of lost stores only grows, so any map that descends from `own` includes all of its lost stores.
   return other.lost.includes(store) && own.lost.some((lost) => !other.lost.includes(lost));
 }

@@ -1,6 +1,6 @@
 /**
- * Detects when a cluster needs `kindred cluster recover`. Votes belong to data stores, and a copied directory is a new store,
- * because the copy may be out of date. If a majority gets new stores at once, only an operator can accept the data that they hold.
+ * Detects when a cluster needs `kindred cluster recover`. Votes belong to stores, and a copied directory is a new store, because
+ * the copy may be out of date. If a majority gets new stores at once, only an operator can decide to continue with their data.
  */
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
@@ -31,7 +31,7 @@ export function keyRecoveryAdvice(
     ({ node, store, isGivenUp }) =>
       replicas.includes(node) && isGivenUp !== true && (storeOf(node) ?? store) !== store,
   );
-  // A single replica regains its vote with the next map, provided that the cluster can still choose one.
+  // If a key has only one replica, its new store gets the vote with the next map, as long as the cluster can still choose a map.
   if (replaced.length < Math.max(2, quorumOf(replicas.length)))
     return replaced.length > 0 ? clusterRecoveryAdvice(map, storeOf) : undefined;
   return adviceFor(map, replaced, 'this linearizable key is unavailable');

@@ -3,7 +3,7 @@ import type { ClusterMap } from './cluster-map.ts';
 
 /**
  * Returns true if a node that `map` removes has certainly transferred all its data. `before` is the node's previous map. Every
- * phase waits for a leaving member unless it was declared lost, which a node that has skipped a map can't rule out.
+ * phase waits for a leaving member unless it was declared lost. A node that has skipped a map can't tell whether that happened.
  */
 export function hasTransferredAllData(node: NodeId, map: ClusterMap, before: ClusterMap): boolean {
   return map.number === before.number + 1 && before.change?.without?.includes(node) !== true;

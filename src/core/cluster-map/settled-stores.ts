@@ -2,11 +2,11 @@
  * Records, for each store, the newest epoch that had no writes left in hints when the last membership change ended.
  *
  * A member may accept a write at ANY for a key that it doesn't replicate. It assigns a dot from its own store and keeps the write
- * as a hint. A client can use its context to delete that write through another node before any replica has seen it, so such a
- * tombstone must never be garbage-collected.
+ * as a hint. A client can use the write's context to delete it through another node before any replica has seen it, so the
+ * resulting tombstone must never be garbage-collected.
  *
- * A replica's ordinary writes look the same once a change moves the key away from it. To tell the two apart, each member reports
- * this epoch at the end of a change.
+ * Once a change moves a key away from a replica, that replica's ordinary writes look just like such hinted writes. To tell the two
+ * apart, each member reports this epoch at the end of a change.
  */
 
 import type { Actor } from '../causality/clocks.ts';

@@ -28,7 +28,7 @@ function copiesOfLinearizable({ present, change }: Buckets): readonly number[] {
   );
 }
 
-/** Returns true if the map names a replacement store for the node that can't vote yet. If `store` is given, it must match. */
+/** Returns true if the node has a replacement store that is waiting for its vote. If `store` is given, it must be that store. */
 export function isAwaitingVote(
   { voters }: Pick<ClusterMap, 'voters'>,
   node: NodeId,
@@ -73,12 +73,12 @@ export function votersOf(
   });
 }
 
-/** An upper bound on the number of ballots that a partition uses between two losses of a majority. */
+/** An upper bound on the number of ballots that a partition uses between one loss of a majority and the next. */
 const ballotsSkipped = 2 ** 18;
 
 /**
- * Returns the ballot floor for the next map. It rises when a majority of some replica set may have lost their stores, because the
- * survivors may have missed the latest ballots and a version must never be issued twice.
+ * Returns the ballot floor for the next map. The floor rises when a majority of some replica set may have lost their stores,
+ * because the survivors may have missed the latest ballots, and a version must never be issued twice.
  */
 export function roundsFromOf(
   before: Pick<ClusterMap, 'voters' | 'lost' | 'roundsFrom'>,
@@ -94,7 +94,7 @@ export function roundsFromOf(
   return Math.min((roundsFrom ?? 0) + ballotsSkipped, roundMax - ballotsSkipped);
 }
 
-/** Returns the members whose new store gets to vote immediately, without promises or anti-entropy. See `votersOf`. */
+/** Returns the members whose new store can vote immediately, although it has no promises and hasn't synced. See `votersOf`. */
 function replacedVoters(
   before: Pick<ClusterMap, 'voters'>,
   next: Pick<ClusterMap, 'voters'>,
@@ -129,7 +129,7 @@ export function votingGroups(
 /** A replica ID that no store has. */
 const unnamed = 0;
 
-/** A set of linearizable keys that have the same replicas and share one promise. */
+/** A set of linearizable keys that have the same replicas. One Paxos promise covers all of them. */
 export interface KeyPartition {
   /** The replication factor of the keys' buckets. */
   readonly replication: number;

@@ -20,11 +20,11 @@ export interface Clocks {
 
 /** The write that makes a change. */
 export interface Write {
-  /** The write's dot. Its replica has seen everything in the state that it changes. */
+  /** The write's dot. The coordinating replica has seen every dot in the state that the write changes. */
   readonly dot: Dot;
   /** The hybrid clock time in microseconds since 1970. It's later than every change that the replica has seen. */
   readonly writtenAt: number;
-  /** Tests whether the client has seen a dot. Removals affect only those dots. */
+  /** Returns true if the client has seen a dot. Removals affect only dots that the client has seen. */
   readonly hasSeen: HasSeen;
 }
 
@@ -33,8 +33,8 @@ export type HasSeen = (dot: Dot) => boolean;
 export interface DataType<State, Change, Value> {
   readonly empty: State;
   /**
-   * Whether a removed field keeps its state, because other replicas may still be incrementing it. Such a field is either removed
-   * entirely, or not at all if it has changed since.
+   * True if a removed field keeps its state, because other replicas may still be incrementing it. Removing such a field is all or
+   * nothing: the removal has no effect if the field has changes that the remover hasn't seen.
    */
   readonly keepsRemoved: boolean;
   merge(a: State, b: State, clocks: Clocks): State;

@@ -1,6 +1,6 @@
 /**
  * Maximum and minimum registers. Each change incorporates the values that its replica has seen, so there is one entry unless
- * changes are concurrent. As a result, a change that is concurrent with the field's removal can preserve the earlier extreme.
+ * changes are concurrent. As a result, if a change is concurrent with the field's removal, the old maximum or minimum can survive.
  */
 
 import type { Dot } from '../causality/clocks.ts';

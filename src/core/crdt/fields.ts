@@ -64,7 +64,7 @@ export type Path = readonly Uint8Array[];
 export interface Field {
   readonly path: Path;
   readonly type: TypeName;
-  /** The writes to the field that no removal or later change has seen. If it's empty, the field doesn't exist. */
+  /** The dots of the writes that no removal or later change has seen. The field exists only if this list is nonempty. */
   readonly dots: DotStore;
   readonly state: unknown;
 }
@@ -100,7 +100,7 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return mergeSorted(fields, [target], compareFields, (field, added) => {
     if (added === undefined) return field;
     const before = field ?? added;
-    // A deletion that arrived from another replica leaves the rows of counters unchanged, so clear them now.
+    // A deletion that was merged from another replica leaves a counter's rows unchanged, so clear them here.
     const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
     return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   });
@@ -112,7 +112,7 @@ export function clearFields(fields: Fields, path: Path, hasSeen: HasSeen): Field
     if (field === undefined || !isBelow(field.path, path)) return field;
     const type = typeOf(field);
     const dots = withoutSeen(field.dots, hasSeen);
-    // If the counter has changed since, its value at the time of the removal is unknown.
+    // If a counter has changes that the remover hasn't seen, the amount to remove is unknown, so keep the counter.
     if (dots.length > 0 && type.keepsRemoved) return field;
     return withState(field, dots, type.clear(field.state, hasSeen));
   });

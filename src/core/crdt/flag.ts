@@ -1,10 +1,10 @@
-/** An enable-wins flag: enabling wins over a concurrent disabling. */
+/** An enable-wins flag: if an enable and a disable are concurrent, the flag ends up enabled. */
 
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
-/** The state is the set of enabling writes that no disabling write has seen. */
+/** The state holds the dots of the enable operations that no disable operation has seen. */
 export const flag: DataType<DotStore, boolean, boolean> = {
   empty: noDots,
   keepsRemoved: false,

@@ -1,8 +1,8 @@
 /**
- * A G-Counter, which only increases. Each actor increments only its own row, so the larger value of a row is the newer one.
+ * A G-Counter, which only increases. Each actor increments only its own row, so the larger of two values for a row is the newer.
  *
  * A removed counter keeps its rows, because another replica may still increment them. The removal raises `removed` to `counted`, so
- * a concurrent increment survives with exactly its own amount.
+ * after a concurrent increment, the counter's value is exactly the amount of that increment.
  */
 
 import { type Actor, compareActors } from '../causality/clocks.ts';
@@ -82,7 +82,7 @@ export function sumOf(rows: Rows): bigint {
   return rows.reduce((sum, { counted, removed }) => sum + counted - removed, 0n);
 }
 
-/** Clamps the value to 64 bits. The rows keep counting, so that all replicas converge. */
+/** Clamps the value to a signed 64-bit integer. The rows themselves aren't clamped, so that all replicas converge. */
 export function withinLimits(value: bigint): bigint {
   if (value > valueMax) return valueMax;
   return value < valueMin ? valueMin : value;

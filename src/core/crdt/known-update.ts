@@ -1,6 +1,6 @@
 /**
- * An update whose request ID a record remembers, so that a retry isn't applied twice. A busy counter has 32 of them, and every
- * write decodes and encodes them all.
+ * An update whose request ID is kept in the record, so that a retry isn't applied twice. A busy counter has 32 known updates, and
+ * every write decodes and encodes them all.
  */
 
 import type { Actor, Dot } from '../causality/clocks.ts';
@@ -50,7 +50,7 @@ export class KnownUpdate implements Dot {
     return true;
   }
 
-  /** Encodes the time as a difference from `changedAt`, which is shorter. */
+  /** Encodes the time as an offset from `changedAt` to save space. */
   encode(writer: StateWriter, changedAt: number): void {
     writer.dot(this);
     writer.varint(changedAt - this.writtenAt);

@@ -1,6 +1,6 @@
 /**
  * A last-write-wins register, ordered by the hybrid clock. It keeps all concurrent values until the next assignment. If it kept
- * only the latest, the result of removing the field would depend on the merge order.
+ * only the latest value, the result of removing the field would depend on the merge order.
  */
 
 import { compareDots, type Dot } from '../causality/clocks.ts';

@@ -1,6 +1,6 @@
 /**
- * Merges two sorted lists without duplicates. `join` receives the matching items of both lists, or `undefined` where a list has
- * none, and returns the item to keep. Returns `a` itself if the result has the same items.
+ * Merges two sorted, duplicate-free lists. `join` receives the matching item from each list, or `undefined` if a list has none, and
+ * returns the item to keep. Returns `a` itself if the result has the same items.
  */
 export function mergeSorted<Item>(
   a: readonly Item[],
@@ -8,7 +8,7 @@ export function mergeSorted<Item>(
   compare: (x: Item, y: Item) => number,
   join: (x: Item | undefined, y: Item | undefined) => Item | undefined,
 ): readonly Item[] {
-  /** Stays unset while the result is a prefix of `a`, because most merges don't change one side. */
+  /** Allocated only once the result differs from `a`, because most merges leave one side unchanged. */
   let merged: Item[] | undefined;
   let i = 0;
   let j = 0;

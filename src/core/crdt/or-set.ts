@@ -12,7 +12,7 @@ import type { StateReader, StateWriter } from './state-codec.ts';
 
 export interface Member {
   readonly bytes: Uint8Array;
-  /** The writes that added it and that no removal has seen. Never empty. */
+  /** The dots of the writes that added the member, except those that a removal has seen. Never empty. */
   readonly dots: DotStore;
 }
 

@@ -14,7 +14,7 @@ import {
   type VectorClock,
 } from '../causality/clocks.ts';
 
-/** The decoder's length limit. It's larger than any total that a counter can reach. */
+/** The maximum length of an encoded integer, which is enough for any total that a counter can reach. */
 const naturalBytesMax = 19;
 
 export class StateWriter {

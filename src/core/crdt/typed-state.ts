@@ -24,8 +24,9 @@ import { mergeSorted } from './merge-sorted.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
- * The expiry of a state. The most recently set expiry wins. An expiry that came with a key's first change loses to an earlier one,
- * because that change may have reached a replica that didn't know the key yet.
+ * The expiry of a state. In a merge, the most recently set expiry wins. The exception is an expiry that came with what a replica
+ * took for the key's first change (`isFirst`). It loses to an earlier expiry, because that replica may not have received the key
+ * yet.
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
@@ -46,7 +47,7 @@ export interface TypedState {
 /** The changes of one client request, which are applied atomically. */
 export interface Update {
   readonly changes: readonly Change[];
-  /** The expiry, or `undefined` for none. It applies only to a state that isn't live yet, unless `setsExpiry` is true. */
+  /** The expiry, or `undefined` for none. Unless `setsExpiry` is true, it applies only if the key has no live value. */
   readonly expiresAt: number | undefined;
   readonly setsExpiry: boolean;
   readonly requestId: Uint8Array | undefined;
@@ -81,7 +82,8 @@ export function mergeStates(
   }
   const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
   if (merged === a || b === undefined) return merged;
-  // Merge in the other direction so that equal parts come from `b`. Like the joined clock, its clock covers everything in it.
+  // Merge again in the other direction to reuse the objects of `b`. The clock of `b` can serve for both sides, because it covers
+  // everything in `b`.
   return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
 }
 
@@ -95,8 +97,8 @@ export function updateState(
   const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
   const before = state ?? emptyState;
   const lives = isLiveState(before, nowMicros);
-  // An expired value starts over. The exception is a touch without changes: it found the value alive a moment ago, and promised its
-  // client that the value stays.
+  // An expired value restarts from empty. The exception is a touch, which has no changes: it just found the value live, and has
+  // told its client that the value will be kept.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
@@ -110,7 +112,7 @@ export function updateState(
   };
 }
 
-/** Applies a deletion, which removes what its writer has seen. A deletion that preserves later writes is dated before them. */
+/** Applies a deletion, which removes the changes that its writer has seen. `writtenAt` may be backdated (see `keepsLater`). */
 export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: number): TypedState {
   const changedAt = Math.max(state.changedAt, writtenAt);
   return { ...state, fields: clearFields(state.fields, [], hasSeen), changedAt };
@@ -128,7 +130,7 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** The time at which a state is deleted or expires, which may be in the future, and its TTL. */
+/** When a state was deleted or expires, which may be in the future, and the TTL that it had. */
 export interface StateDeath {
   readonly deadSinceMicros: number;
   readonly ttlMicros: number;
@@ -192,9 +194,9 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
 }
 
 /**
- * Returns true if the value had expired or been deleted when another replica, unaware of it, recreated the key. The new value must
- * not end with the old one. If several replicas recreate the key, the merge order may decide what survives, but the replicas still
- * converge.
+ * Returns true if the first state had expired or been deleted before another replica, which had never seen it, recreated the key.
+ * The old expiry must not apply to the new value. If several replicas recreate the key, the merge order may decide what survives,
+ * but the replicas still converge.
  */
 function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: next }: TypedState): boolean {
   if (!next.isFirst || next.setAt <= expiry.setAt || next.expiresAt === expiry.expiresAt) return false;
@@ -202,7 +204,7 @@ function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: nex
   return endedAt !== undefined && endedAt <= next.setAt;
 }
 
-/** Returns the state that the recreating replica, whose clock is `known`, would have produced if it had known about `state`. */
+/** Returns `state` as it would be if the replica that recreated the key had known about it. `known` is that replica's clock. */
 function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
   const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));
   return { ...state, fields, expiry: { ...expiry, isFirst: false } };
@@ -227,7 +229,7 @@ function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   return (b.expiresAt ?? never) > (a.expiresAt ?? never) ? b : a;
 }
 
-/** Adds an update. It's the latest one unless a client forged a far-future context, which freezes the timestamps. */
+/** Adds an update, which is normally the latest. Timestamps only stop increasing if a client forges a far-future context. */
 function withLatest(updates: readonly KnownUpdate[], known: KnownUpdate): readonly KnownUpdate[] {
   const last = updates.at(-1);
   return last === undefined || last.writtenAt < known.writtenAt

@@ -2,11 +2,12 @@
  * Merges an imported record, which may be old or from another cluster, with the record that a quorum of replicas holds. This is the
  * same merge as in a repair, so a record can be imported twice or while clients write the key. Two cases are rejected:
  *
- * - An edited file gives a different value to a write that the key already has. Each replica would keep the value that it saw
- *   first, and the replicas would never converge.
+ * - The file was edited, and gives a different value to a write that the key already has. Each replica would keep the value that
+ *   it saw first, and the replicas would never converge.
  * - The key's compacted epochs (causality/closed-epochs.ts) cover a write that the key never had. A merge would drop that write and
- *   the versions it superseded. This can happen because compaction considers only writes within the cluster, not those in files. A
- *   store also opens a new epoch in a copy of a key that it has written, while it continues the old epoch in the original.
+ *   the versions it superseded. This can happen because compaction considers only writes within the cluster, not those in files.
+ *   Also, if a key is copied, a store that has written it opens a new epoch in the copy but keeps using the old epoch in the
+ *   original.
  */
 
 import { covers, type Dot, emptyClock, joinClocks, sameClock, sameDot } from '../causality/clocks.ts';
@@ -61,8 +62,8 @@ function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
 }
 
 /**
- * If the key had ever had the write, it would hold a later version that superseded it. The file can't have seen that version, or it
- * would not contain the write either.
+ * Finds an imported write that the key's clock covers but that the key never had. If the key had ever had the write, it would hold
+ * a later version that superseded it. The imported clock can't cover that later version, or the file wouldn't contain the write.
  */
 function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
   if (!hasClosed(held.clock)) return undefined;

@@ -23,7 +23,7 @@ export const loadSlack = 0.05;
 
 /**
  * Absorbs floating-point error, which depends on member order: 1.05 x 1,024 / 4.2 may yield 256.00000000000006, which must not
- * round up to 257. It is far larger than that error and far smaller than e, so a bound never falls below its fair share.
+ * round up to 257. The tolerance is far larger than that error and far smaller than e, so no bound falls below the fair share.
  */
 const roundingTolerance = 1e-9;
 
@@ -39,8 +39,8 @@ export function loadBounds(
 }
 
 /**
- * Returns `copies` replicas per partition, as indexes into `members`. The members must be the same as the ring's, in the same
- * order.
+ * Returns `copies` replicas per partition, as indexes into `members`. `members` must be the list that the ring was built from, in
+ * the same order.
  */
 export function assignReplicas(
   members: readonly LayoutMember[],
@@ -49,8 +49,8 @@ export function assignReplicas(
   copies: number,
 ): Uint16Array {
   const assignment = new Assignment(members, ring, partitions, copies);
-  // Bit-reversed order spreads the partitions that find their first nodes full over the whole ring. In ring order, they would all
-  // be at the end.
+  // The partitions that are placed last find their nearest nodes full. Bit-reversed order spreads those partitions over the whole
+  // ring, whereas ring order would put them all at the end.
   const bits = 31 - Math.clz32(partitions);
   for (let turn = 0; turn < partitions; turn++) assignment.place(reverseBits(turn, bits));
   assignment.passSurplusOn();

@@ -9,8 +9,8 @@ import { isPartitionCount, partitionCountMax } from './token.ts';
 export interface LayoutMember {
   readonly id: NodeId;
   /**
-   * The name that determines the node's ring positions. Defaults to the ID. A replacement node inherits it, and with it the same
-   * partitions.
+   * The name that determines the node's ring positions. Defaults to the ID. A replacement node inherits the ring name, so it gets
+   * the same partitions.
    */
   readonly ringName?: string;
   /** The failure domain, such as a host, rack or data center room. Replicas are spread across zones. */

@@ -1,8 +1,8 @@
 /**
  * Buckets whose keys have the same replicas form a class. Replica sets, Merkle trees and anti-entropy are tracked per class. A
  * bucket's class is normally its replication factor. While that factor is changing, the class encodes both the old and the new
- * value. It stays the same in every phase unless the change is aborted, so the trees don't need rebuilding. Classes are sent to
- * peers as one byte, so this encoding must not change.
+ * factor. The class stays the same in every phase unless the change is aborted, so the trees don't need rebuilding. Classes are
+ * sent to peers as one byte, so this encoding must not change.
  */
 
 import { assert } from '../assert.ts';

@@ -1,6 +1,6 @@
 /**
- * A map keyed by replication factor and partition. Each linearizable write looks up a cold entry in several such tables, so this
- * uses arrays, which touch one cache line where a Map touches three.
+ * A map keyed by replication factor and partition. Each linearizable write looks up an entry in several such tables, usually with a
+ * CPU cache miss. The table uses arrays, because an array lookup touches one cache line and a Map lookup touches three.
  */
 
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';

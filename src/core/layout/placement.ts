@@ -42,7 +42,7 @@ export class Placement {
     const replicas = assignReplicas(this.#members, this.#ring, layout.partitions, replication);
 
     const table: (readonly NodeId[])[] = [];
-    // Share equal lists: few are distinct, and freezing one is the most expensive step per partition.
+    // Reuse equal lists, because there are few distinct ones and freezing a list is the most expensive step per partition.
     const lists = new Map<string, readonly NodeId[]>();
     const owned = this.#members.map((): PartitionId[] => []);
     for (let partition = 0; partition < layout.partitions; partition++) {
@@ -86,7 +86,7 @@ export class Placement {
     const known = this.#preferenceLists.get(partition);
     if (known !== undefined) return known;
     const list = Object.freeze(this.#walkAll(partition));
-    // Simply clear a full cache. It only fills up in clusters of more than several hundred nodes, and refills quickly.
+    // Clear the whole cache when it is full. That only happens with many hundreds of nodes, and the cache refills quickly.
     if ((this.#preferenceLists.size + 1) * list.length > rememberedNodesMax) this.#preferenceLists.clear();
     this.#preferenceLists.set(partition, list);
     return list;

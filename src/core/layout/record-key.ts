@@ -117,7 +117,7 @@ export function bucketNameOf(bytes: Uint8Array): string {
   return '';
 }
 
-/** Caches the last bucket name. Most keys are in the same bucket, and each new string would have to be hashed again. */
+/** The last bucket name that was parsed. Most keys share a bucket, and reusing the string saves V8 from hashing it again. */
 let lastBucket = '';
 
 /** Returns true if the bytes are a record key in `bucket`. */

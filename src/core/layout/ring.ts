@@ -85,12 +85,12 @@ function writeIndex(name: Uint8Array, index: number): void {
   name[end - 1] = index;
 }
 
-/** Below this size, 8-bit digits are faster than counting 65,536 digit values. */
+/** For rings smaller than this, the radix sort is faster with 8-bit digits than with 16-bit digits. */
 const smallRing = 16_384;
 
 /**
- * Returns the positions, stably sorted by token. For 160,000 virtual nodes, this LSD radix sort takes a few milliseconds and a
- * comparison sort takes 100.
+ * Returns the positions, stably sorted by token. For 160,000 virtual nodes, this LSD radix sort takes a few milliseconds, whereas a
+ * comparison sort takes 100 ms.
  */
 function orderByToken(high: Uint32Array, low: Uint32Array): Uint32Array {
   const digitBits = high.length < smallRing ? 8 : 16;

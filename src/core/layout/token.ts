@@ -57,6 +57,6 @@ export function partitionOf(token: Token, partitionCount: number): PartitionId {
     isPartitionCount(partitionCount),
     `partition count ${partitionCount} is not a power of two from 1 to 65536`,
   );
-  // In JavaScript a shift by 32 does nothing, so one partition is a special case.
+  // In JavaScript, a shift by 32 does nothing, so a ring with a single partition needs a special case.
   return partitionId(partitionCount === 1 ? 0 : token.high >>> (Math.clz32(partitionCount) + 1));
 }

@@ -1,7 +1,8 @@
 /**
  * Guards against configuration changes that would strand data. Changing members, zones, weights or replication factors changes a
- * key's replicas without moving its data. The new replicas would then miss acknowledged keys, and the old ones would resurrect
- * deleted keys. A node therefore serves its data only under a layout that keeps the replicas of every partition in every bucket.
+ * key's replicas without moving its data. The new replicas would then lack acknowledged writes, and the old ones would resurrect
+ * deleted keys. A node therefore serves its data only if the new layout leaves every partition of every bucket on the same
+ * replicas.
  */
 
 import { assert } from '../assert.ts';
@@ -30,7 +31,7 @@ export type LayoutDecision =
       readonly partitions: number;
       /** The text to store if the change turns out to be harmless because no node has data. */
       readonly remember: string;
-      /** The members of both the old and the new layout, which may have data. */
+      /** The members that are in both the old and the new layout, and so may have data. */
       readonly remaining: readonly NodeId[];
     }
   /** The stored text is corrupt. */
@@ -43,8 +44,8 @@ export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownershi
 }
 
 /**
- * Decides whether data written under the layout `written` may be served. `written` is undefined for a new store or one from an
- * earlier release.
+ * Decides whether data written under the layout `written` may be served. `written` is undefined if the store is new or was created
+ * by an earlier release.
  */
 export function decideLayout(written: string | undefined, now: Ownership, hash: Hash64): LayoutDecision {
   if (written === undefined) return { kind: 'serve', remember: textOf(now) };

@@ -5,9 +5,9 @@ export interface Life {
 }
 
 const dayMs = 24 * 60 * 60 * 1000;
-/** Leaves an operator enough time to renew the certificate. */
+/** How long before expiry to warn. This leaves an operator enough time to renew the certificate. */
 const warningMs = 14 * dayMs;
-/** Short-lived certificates are renewed automatically, usually after two thirds of their lifetime. */
+/** Short-lived certificates are usually renewed automatically at two thirds of their lifetime, so warn only in the last fifth. */
 const warningShare = 1 / 5;
 
 /** Negative after expiry. */

@@ -33,8 +33,8 @@ export function certificateProblem(code: string): CertificateProblem | undefined
 }
 
 /**
- * Returns a phrase that follows "the certificate". `life` is the leaf certificate's, which may be valid even though an issuer's
- * isn't.
+ * Returns a phrase that follows "the certificate". `life` is the validity period of the leaf certificate, which may be valid even
+ * if an issuer's certificate isn't.
  */
 export function problemText(
   problem: CertificateProblem,

@@ -10,9 +10,7 @@ export interface NodeNameOptions {
 
 const idPattern = '[a-z0-9-]+';
 
-/**
- * Returns the reason that the certificate can't belong to node `id` (or to any node, if `id` is undefined), or undefined if it can.
- */
+/** Checks that the certificate belongs to node `id`, or to any node if `id` is undefined. Returns the problem, if any. */
 export function nodeNameProblem(
   { names, bearer }: Pick<Caller, 'names' | 'bearer'>,
   id: string | undefined,

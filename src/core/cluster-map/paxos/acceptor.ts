@@ -24,7 +24,7 @@ export function votesOn(number: number, votes: readonly AcceptorState[]): Accept
   return votes.find((state) => state.number === number) ?? { number, promised: 0, accepted: undefined };
 }
 
-/** Returns the votes updated with `state`, discarding those on the current map version (`present`) or earlier ones. */
+/** Returns the votes updated with `state`, and discards votes on the current map version (`present`) or earlier versions. */
 export function withVote(
   votes: readonly AcceptorState[],
   state: AcceptorState,
@@ -35,10 +35,10 @@ export function withVote(
   );
 }
 
-/** Handles a request for a promise to reject all lower ballots. */
+/** Handles a Paxos prepare request, which asks the acceptor to promise to reject all lower ballots. */
 export function prepare(state: AcceptorState, ballot: number): Vote {
   if (ballot < state.promised) return { granted: false, state };
-  // This is either a retry or the proposer's own ballot, which it promised to itself before using it.
+  // Either the request is a retry, or this acceptor is also the proposer and promised the ballot before using it.
   if (ballot === state.promised) return { granted: true, state };
   return { granted: true, state: { ...state, promised: ballot } };
 }

@@ -8,7 +8,7 @@ import { assert } from '../../assert.ts';
 import type { NodeId } from '../../identity.ts';
 import { memberCountMax } from '../../layout/layout.ts';
 
-/** Doubled because both joining and leaving nodes are members during a change. */
+/** The number of member indexes. It is twice the member limit, because a change includes both joining and leaving nodes. */
 const places = 2 * memberCountMax;
 const stores = 2 ** 16;
 const ballotsPerRound = places * stores;

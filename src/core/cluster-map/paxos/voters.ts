@@ -29,14 +29,14 @@ export function electorateOf(
 ): Electorate {
   const { deciders: voterIds } = present;
   const members = membersOf(present);
-  // A single member is exempt, because if it moved to a new disk, no other voter could name its new store.
+  // In a single-member cluster, any store may vote. Otherwise, after a disk replacement, no voter could name the new store.
   if (voterIds.length > 0 && members.length > 1)
     return { voters: voterIds, needed: quorumOf(voterIds.length) };
   const { voters } = survivorsOf(present, lost);
   return { voters, needed: Math.max(voters.length, quorumOf(members.length)) };
 }
 
-/** Returns the voters for a recovery (`recovered-map.ts`). Every surviving member must agree, whichever store it has. */
+/** Returns the voters for a recovery (`recovered-map.ts`). Every surviving member must agree, and may vote with any store. */
 export function survivorsOf(
   present: Pick<ClusterMap, 'present' | 'change'>,
   lost: readonly NodeId[],
@@ -51,7 +51,7 @@ export function mayVote({ voters }: Electorate, node: NodeId, store: number): bo
   return voters.some((voter) => voter.node === node && (voter.store ?? store) === store);
 }
 
-/** Returns an odd number, because an even one tolerates no additional failure. */
+/** Returns how many voters to use. The count is odd, because an even count tolerates no more failures. */
 function voterCount(members: number): number {
   if (members <= 2) return 1;
   return members <= 4 ? 3 : 5;
