@@ -25,7 +25,7 @@ export function yieldToEventLoop(timers: Pick<Timers, 'endOfTick'>): Promise<voi
   return new Promise((resolve) => timers.endOfTick(resolve));
 }
 
-/** Limits how many tasks run at once. Waiting tasks start in the order of their arrival. */
+/** Limits how many tasks run at once. Waiting tasks start in FIFO order. */
 export class Semaphore {
   readonly #waiting: (() => void)[] = [];
   #free: number;

@@ -1,7 +1,7 @@
 import { crc32 as crc32OfFew } from 'node:zlib';
 import { crc32 as crc32OfMany } from '@node-rs/crc32';
 
-/** Above this size the package is faster (eight times for 100 KiB). Below it, Node's function has less call overhead. */
+/** Above this size, the npm package is faster (8x at 100 KiB). Below it, node:zlib wins because of its lower call overhead. */
 const fewBytesMax = 512;
 
 /** Returns the CRC-32 (IEEE) of the bytes. `start` is the checksum of any preceding bytes. */

@@ -39,6 +39,6 @@ export interface Env {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  /** Whether to trigger a fault injection point. It's always false in production, and random in the simulator. */
+  /** Returns true if a fault injection point should trigger. Always false in production, and random in the simulator. */
   readonly rarePath: (path: RarePath) => boolean;
 }

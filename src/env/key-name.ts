@@ -3,7 +3,7 @@
 let lastNamed: Uint8Array | undefined;
 let lastName = '';
 
-/** Returns a string with one character per byte. It caches the last result, because each operation needs it several times. */
+/** Returns a string with one character per byte. Caches the last result, because an operation converts its key repeatedly. */
 export function nameOf(bytes: Uint8Array): string {
   if (bytes === lastNamed) return lastName;
   lastName = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');

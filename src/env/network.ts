@@ -35,12 +35,12 @@ export interface FrameStream {
    * closed stream.
    */
   send(frame: Uint8Array): boolean;
-  /** Until a listener is set, frames are buffered and apply backpressure. */
+  /** Until a listener is set, incoming frames are buffered, which applies backpressure to the sender. */
   onFrame(listener: (frame: Uint8Array) => void): void;
   onDrain(listener: () => void): void;
   /** The listener is called once, asynchronously, with an error if the stream failed. No frames are sent or received afterward. */
   onClose(listener: (error: NetworkError | undefined) => void): void;
-  /** Returns the reason that the peer's certificate doesn't match node `id`, if any. Absent if the stream is unauthenticated. */
+  /** Returns why the peer's certificate doesn't match node `id`, or `undefined` if it does. Absent on unauthenticated streams. */
   impostor?(id: string): string | undefined;
   /** Stops receiving, sends the queued frames and closes the stream. `onClose` then fires on both sides. */
   close(): void;

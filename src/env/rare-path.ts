@@ -1,9 +1,9 @@
 /**
- * Fault injection points: places where production code can take a legal but rare path. The simulator takes them often
- * (FoundationDB's BUGGIFY: Zhou et al., SIGMOD 2021, section 4.3), and a real node only when it must.
+ * Fault injection points: places where production code can take a legal but rare path. The simulator takes these paths often
+ * (FoundationDB's BUGGIFY: Zhou et al., SIGMOD 2021, section 4.3), whereas a real node takes them only when it must.
  *
- * They never violate a guarantee. Load, a failed disk or a slow peer can cause each one at any time, and a comment at each site
- * explains why it is safe.
+ * None of the paths violates a guarantee. Load, a failed disk or a slow peer can trigger any of them at any time, and a comment at
+ * each site explains why the path is safe.
  */
 
 export type RarePath =
@@ -39,7 +39,7 @@ export type RarePath =
   | 'repair-needlessly'
   /** A repair is dropped as if the queue were full. */
   | 'repair-backlog-full'
-  /** Hints are replayed one per poll. */
+  /** Each hint replay run sends only one hint. */
   | 'hint-batch-of-one'
   /** An acknowledged hint is kept and replayed again. */
   | 'hint-delivered-twice'

@@ -2,7 +2,7 @@ import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import { sleep } from './async.ts';
 import type { Env } from './env.ts';
 
-/** Paces work to an average rate. A single cost may exceed the rate, and the work after it then waits longer. */
+/** Limits work to an average rate. One operation may cost more than a second's allowance, which delays later operations. */
 export class RateLimiter {
   readonly #env: Pick<Env, 'clock' | 'timers'>;
   readonly #bucket: TokenBucket;

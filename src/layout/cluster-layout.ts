@@ -1,12 +1,13 @@
 /**
- * The single source of truth for the members, the buckets and the replicas of each key. Other code queries this object every time,
- * and never reads these parts of the configuration.
+ * The single source of truth for the members, the buckets and the replicas of each key. Other code always queries this object
+ * instead of reading the configuration.
  *
- * The layout follows the cluster map (core/cluster-map/cluster-map.ts). Map 1 comes from the configuration, which a node rejects if
- * its data was written under a different layout (core/layout/written-layout.ts). Later maps are adopted at runtime.
+ * The layout follows the cluster map (core/cluster-map/cluster-map.ts). Map 1 comes from the configuration. A node rejects that
+ * configuration if its data was written under a different layout (core/layout/written-layout.ts). Later maps are adopted at
+ * runtime.
  *
- * Addresses are the exception. This node's address comes from its configuration, and a peer's may be newer than the map
- * (`relocate`).
+ * Addresses are the exception. This node's address comes from its configuration, and a peer's current address may be newer than the
+ * one in the map (see `relocate`).
  */
 
 import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
@@ -36,13 +37,13 @@ type Replicas = readonly NodeId[];
 /** The replicas of every partition for one owner class. */
 interface Owners {
   readonly present: Placement;
-  /** The placement in the other arrangement of a membership change. */
+  /** During a membership change, the target placement. In the cleanup phase, the former placement. */
   readonly other: Placement | undefined;
-  /** Filled lazily. */
+  /** The replicas of each partition, computed on first use. */
   readonly byPartition: (PartitionOwners | undefined)[];
   /**
-   * The same objects, interned by their replicas in both arrangements. A small cluster has few distinct ones, so they stay in the
-   * CPU cache.
+   * Interns the objects in `byPartition` by their `present` and `other` replicas. A small cluster has few distinct replica sets, so
+   * the objects stay in the CPU cache.
    */
   readonly byReplicas: Map<Replicas, Map<Replicas | undefined, PartitionOwners>>;
 }
@@ -65,9 +66,9 @@ export class ClusterLayout implements Layout {
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
   #owners = new Map<OwnerClass, Owners>();
-  /** Caches `changedPartitions`, because checking all partitions delays clients. */
+  /** Caches the result of `changedPartitions`, because scanning all partitions delays client requests. */
   readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
-  /** Caches placements by their inputs. Each takes about 10 ms to build, and all phases of a change use the same ones. */
+  /** Caches placements by their inputs. A placement takes about 10 ms to build, and is reused in every phase of a change. */
   #placements = new Map<string, Placement>();
   #serving: number;
   #newest: number;
@@ -95,7 +96,7 @@ export class ClusterLayout implements Layout {
     return mapAt(this.#map, ({ id }) => (id === this.self.id ? this.self : this.#relocated.get(id)));
   }
 
-  /** The peers whose address differs from the map. */
+  /** The peers whose current address differs from their address in the map. */
   get relocated(): ReadonlyMap<string, MemberAddress> {
     return this.#relocated;
   }
@@ -104,7 +105,7 @@ export class ClusterLayout implements Layout {
     return this.#map.number;
   }
 
-  /** The map version that calls must use to be served. It's 0 while a newer map is being stored, and no call is served then. */
+  /** The map version that a call must carry to be served. It's 0 while a newer map is being stored, which blocks all calls. */
   get serving(): number {
     return this.#serving;
   }
@@ -183,7 +184,8 @@ export class ClusterLayout implements Layout {
   };
 
   /**
-   * Returns true if a node is a replica only in the other arrangement. In the copy and joint phases, it's gaining the partition.
+   * Returns true if a node is a replica only in the `other` placement. In the copy and joint phases, this means that the node is
+   * gaining the partition.
    */
   isComing(ownerClass: OwnerClass, partition: PartitionId, node: NodeId): boolean {
     const { present, other } = this.#ownersFor(ownerClass);
@@ -191,8 +193,8 @@ export class ClusterLayout implements Layout {
   }
 
   /**
-   * Returns a test for whether this node keeps a partition under another map, because it's still a replica or all replicas are
-   * lost.
+   * Returns a predicate that is true if this node keeps a partition under `map`. The node keeps a partition if it's still one of
+   * the replicas, or if all of the partition's replicas are lost.
    */
   keepsUnder(map: ClusterMap): (ownerClass: OwnerClass, partition: PartitionId) => boolean {
     const lost = map.change?.without ?? [];
@@ -210,7 +212,7 @@ export class ClusterLayout implements Layout {
       });
   }
 
-  /** Returns the partitions whose replicas are changing, with their replicas in both arrangements. */
+  /** Returns the partitions whose replicas are changing, each with its old and new replicas. */
   changedPartitions(ownerClass: OwnerClass): readonly ChangedPartition[] {
     const { present, other } = this.#ownersFor(ownerClass);
     const known = this.#changed.get(ownerClass);
@@ -271,7 +273,7 @@ export class ClusterLayout implements Layout {
     return decideLayout(written, ownershipOf(this, this.buckets.values()), this.hash64);
   }
 
-  /** Builds the placements of a map before it's adopted. It calls `pause` before each one, so that it doesn't delay clients. */
+  /** Builds a map's placements before the map is adopted. Awaits `pause` before each placement to avoid delaying clients. */
   async prepare(map: ClusterMap, pause: () => Promise<void>): Promise<void> {
     for (const { members, buckets } of [
       map.present,
@@ -284,7 +286,7 @@ export class ClusterLayout implements Layout {
     }
   }
 
-  /** Stops serving calls until `adopt`, so that the map `next` is stored after all accepted writes. */
+  /** Stops serving calls until `adopt` is called, so that map version `next` is stored after all accepted writes. */
   holdCalls(next: number): void {
     this.#serving = 0;
     this.#newest = next;
@@ -355,7 +357,7 @@ export class ClusterLayout implements Layout {
     if (owners === undefined) {
       const { present, change } = this.#map;
       const copies = copiesOf(ownerClass, this.step);
-      // There may be no bucket with the default ownerClass factor, so the other arrangement may have fewer members than that.
+      // The other arrangement may have fewer members than the default replication factor, if no bucket uses that default.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
       owners = {

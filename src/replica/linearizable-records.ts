@@ -36,7 +36,7 @@ export interface LinearizableRecordsDependencies {
   readonly crc32: (bytes: Uint8Array) => number;
   /** Leaders may only use ballots above this one. See `ClusterMap`. */
   readonly roundsFrom: () => number;
-  /** Returns how long this store has held an expiring record, in elapsed time. */
+  /** Returns the elapsed time since this store received an expiring record. */
   readonly ageMs: (key: AskedKey, record: Uint8Array) => number;
   /** The start time of this process, in microseconds since 1970. */
   readonly startedAtMicros: number;
@@ -50,7 +50,7 @@ export class LinearizableRecords {
   /** The corruption ID of each corrupt key. See `HeldRecord`. */
   readonly #damages = new Map<string, number>();
   #lastCorruption: number;
-  /** Set when the corruption IDs overflow. Until the next restart, the leader then trusts none of this store's records. */
+  /** Set when `#damages` overflows. From then until the next restart, the leader trusts none of this store's records. */
   #hasOverflowedCorruptionIds = false;
 
   constructor(dependencies: LinearizableRecordsDependencies) {
@@ -59,7 +59,7 @@ export class LinearizableRecords {
     this.#lastCorruption = dependencies.startedAtMicros;
   }
 
-  /** Promises a ballot unless a higher one was already promised. Throws EngineError, as all methods here do. */
+  /** Promises a ballot unless a higher one was already promised. Like every method of this class, it may throw EngineError. */
   promise(place: KeyPartition, { round, leader }: PromiseQuery): Queued<OwnerReply> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -96,7 +96,7 @@ export class LinearizableRecords {
     return { outcome: outcome.kind === 'done' ? 'stored' : 'refused', stored };
   }
 
-  /** `newest` is the current record, which must have been read in the same synchronous step. `record` is the incoming one. */
+  /** `newest` is the local record, which must have been read in the same synchronous step. `record` is the incoming record. */
   #decide(
     key: AskedKey,
     newest: NewestRecord,
@@ -119,7 +119,7 @@ export class LinearizableRecords {
 
   /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
   own(key: AskedKey): LinearizableRecord | undefined {
-    // Even after a transient read error, this store may lack what the leader wrote during the error.
+    // Even if a read error was transient, this store may have missed writes that the leader made while the error lasted.
     if (this.#hasOverflowedCorruptionIds) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key);
@@ -135,7 +135,7 @@ export class LinearizableRecords {
     return this.#deps.ageMs(key, newest.bytes);
   }
 
-  /** Adopts another acceptor's promise, because this store will vote alongside it or replace a store that did. */
+  /** Adopts another acceptor's promise, because this store will vote alongside that acceptor or replace a store that did. */
   async learn(place: KeyPartition, { round, leader, floor }: PartitionPromise): Promise<void> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -167,7 +167,7 @@ export class LinearizableRecords {
   /** Clears the key's corruption ID after its record is replaced, so that later corruption gets a new ID. */
   #replaced(name: string, { kind }: OwnerCall): void {
     const wasCorrupt = this.#damages.delete(name);
-    // A copy may be older than what the leader wrote during the corruption, so `own` must still not trust it.
+    // A copied record may predate writes that the leader made while the key was corrupt, so `own` must not trust it yet.
     if (wasCorrupt && kind === 'copy') this.#corruptionOf(name);
   }
 
@@ -183,7 +183,7 @@ export class LinearizableRecords {
     return this.#lastCorruption;
   }
 
-  /** `newest` is the record from before the request. `isWanted` is true if the response should include it. */
+  /** `newest` is the record as it was before the request. `isWanted` is true if the response should include that record. */
   #replyOf(
     place: KeyPartition,
     response: OwnerResponse,
@@ -192,13 +192,13 @@ export class LinearizableRecords {
   ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (response.kind === 'refused') {
-      // If the record's ballot is higher than the promised one, its leader is unknown.
+      // If the rejection is due to a record with a higher ballot than the promised one, that ballot's leader is unknown.
       return { ...response, leader: response.round === round ? leader : undefined };
     }
     if (response.kind === 'damaged') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
-    // An absent key must not match a revision from before a restore or from a deleted bucket.
+    // Raise the floor, so that an absent key can't match a revision from before a restore or from a deleted bucket.
     const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }

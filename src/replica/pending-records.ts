@@ -24,9 +24,9 @@ import {
 /** Writes and removals are stored in the order of the calls. */
 export type Records = Pick<RecordStore, 'failure' | 'read' | 'write' | 'remove'>;
 
-/** Observes every record change, synchronously and just before it is queued. The Merkle trees implement this. */
+/** Observes every record change synchronously, just before the change is queued. The Merkle trees implement this interface. */
 export interface RecordChanges {
-  /** `before` and `after` are encoded records, or `undefined` for none. `sync` is true if the change will be fsynced. */
+  /** `before` and `after` are encoded records, or `undefined` if absent. `sync` is true if the change will be fsynced. */
   changed(
     place: RecordPlace,
     before: Uint8Array | 'damaged' | undefined,
@@ -64,7 +64,7 @@ export type NewestRecord =
 
 export type ReadRecord = CachedRecord | Exclude<StoredRead, { readonly kind: 'found' }>;
 
-/** Omits the decoded record, because keeping its objects alive until the write completes costs more in GC than decoding again. */
+/** A pending change. It omits the decoded record, because retaining that until the write ends costs more than decoding again. */
 interface Pending extends PendingChange {
   readonly lasting: boolean;
   readonly unread: boolean;
@@ -86,12 +86,12 @@ export class PendingRecords {
   readonly #changes: RecordChanges;
   readonly #cache: RecordCache;
   readonly #queued = new SharedWait<Pending>((pending, error) => this.#ended(pending, error));
-  /** Pending records that have not been added to the cache. */
+  /** Records queued by `writeNew` that have not been added to the cache yet. */
   #new: NewRecords[] = [];
   /** For each corrupt key, the value of `#timesCorrupt` when the corruption was last detected. */
   readonly #corrupt = new Map<string, number>();
   #timesCorrupt = 0;
-  /** The value for all keys that are not in `#corrupt`. It changes whenever that map is cleared. */
+  /** What `corruptionOf` returns for keys that are not in `#corrupt`. It changes whenever that map is cleared. */
   #forgottenCorruption = 0;
 
   constructor(records: Records, changes: RecordChanges, cache: RecordCache) {
@@ -117,7 +117,7 @@ export class PendingRecords {
     return this.#cache.get(nameOf(recordKey))?.change?.stored;
   }
 
-  /** Throws EngineError. A record that passes the checksum but can't be decoded counts as corrupt. */
+  /** Returns the key's latest state. A record that passes its checksum but can't be decoded is corrupt. Throws EngineError. */
   current(partition: PartitionId, recordKey: Uint8Array): CurrentRecord {
     this.#enterNew(partition);
     const held = this.#cache.get(nameOf(recordKey));
@@ -195,8 +195,8 @@ export class PendingRecords {
   }
 
   /**
-   * Returns a number that changes whenever the key's record is found corrupt, and possibly at other times. While it stays the same,
-   * the stored record has not been restored from other replicas.
+   * Returns a number that changes whenever the key's record is found to be corrupt, and possibly at other times. As long as the
+   * number stays the same, the stored record has not been restored from other replicas.
    */
   corruptionOf(recordKey: Uint8Array): number {
     if (this.#corrupt.size === 0) return this.#forgottenCorruption;
@@ -213,9 +213,9 @@ export class PendingRecords {
   }
 
   /**
-   * Makes `bytes`, which must not change, the key's current record. Resolves when it is stored. `current` must come from
-   * `current()` or `newest()` in the same synchronous step. Set `lasting` if the bytes are not a slice of a larger buffer and can
-   * be cached without a copy. Set `unread` to keep a record that won't be read soon out of the cache.
+   * Makes `bytes` the key's current record, and resolves when the record is stored. The caller must not modify `bytes`. `current`
+   * must come from `current()` or `newest()` in the same synchronous step. Set `lasting` if the bytes are not a slice of a larger
+   * buffer and can be cached without a copy. Set `unread` to bypass the cache for a record that won't be read soon.
    */
   write(
     place: RecordPlace,
@@ -231,8 +231,8 @@ export class PendingRecords {
 
   /**
    * Stores a record, without an fsync, for a key that has no stored or pending record. `bytes` must not change until the call
-   * resolves. This is the fast path for bulk copies. Adding each record to the cache would dominate the cost, so that is deferred
-   * until a caller looks up the partition's pending changes.
+   * resolves. This is the fast path for bulk copies. Adding each record to the cache would dominate the cost, so the records are
+   * added only when a caller looks up the partition's pending changes.
    */
   writeNew(place: RecordPlace, bytes: Uint8Array): Promise<void> {
     const { partition, recordKey } = place;
@@ -252,7 +252,7 @@ export class PendingRecords {
     return stored;
   }
 
-  /** Adds the records that `writeNew` deferred to the cache, for one partition or for all. */
+  /** Adds the records queued by `writeNew` to the cache, either for one partition or for all partitions. */
   #enterNew(partition?: PartitionId): void {
     if (this.#new.length === 0) return;
     const entered = this.#new.filter((each) => partition === undefined || each.partition === partition);

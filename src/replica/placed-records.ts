@@ -1,4 +1,4 @@
-/** Accesses the replica by record key, resolving the bucket and partition for the local coordinator and for peers. */
+/** Gives the local coordinator and peers access to the replica by record key. Resolves each key's bucket and partition. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
@@ -23,8 +23,8 @@ export interface PlacedRecordsDependencies {
   /** Returns true if the record is a tombstone that may be garbage-collected at any time. Reads must report it as absent. */
   readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
   /**
-   * Returns true if a hint may predate a tombstone that this replica has garbage-collected. `receiverMark` is this store's latest
-   * watermark that the sender knew when it created the hint.
+   * Returns true if a hint may predate a tombstone that this replica has garbage-collected. `receiverMark` is this store's
+   * watermark, as last seen by the sender when it created the hint.
    */
   readonly isHintOutdated: (place: PlacedKey, record: Uint8Array, receiverMark: number) => boolean;
 }
@@ -100,7 +100,7 @@ export class PlacedRecords {
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
     const place = { recordKey, partition, replication: bucket.replication };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
-    // As with a corrupt record, the sender must consult another node, which in this case is the leader.
+    // Report the rejection as corruption, so that the sender consults another node. Here, that node is the leader.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }

@@ -2,8 +2,8 @@
  * Caches stored records and pending changes in one table, because each write needs both. A hit saves an engine read and a checksum.
  * src/replica/pending-records.ts keeps the cache consistent with the disk.
  *
- * Two generations approximate LRU, because exact LRU would double the cost of a read. Accessed records move to the young
- * generation. When it fills up, it replaces the old generation.
+ * The cache approximates LRU with two generations, because exact LRU would double the cost of a read. Accessed records move to the
+ * young generation. When the young generation fills up, it replaces the old one.
  */
 
 import type { VersionedRecord } from '../core/causality/record.ts';
@@ -42,7 +42,8 @@ export class CachedRecord {
   /** The decoded record, whose values alias the stored bytes. Throws MalformedError. */
   get decoded(): VersionedRecord {
     const decoded = this.decodedOnce();
-    // Cache only small results. Decoded siblings, clocks and sets take many times their encoded size, which the limit ignores.
+    // Cache only small results. Decoded siblings, clocks and sets are many times larger than their encoding, and the cache's size
+    // limit counts only the encoded bytes.
     const { versions, clock, state } = decoded;
     const isSmall = versions.length <= 1 && clock.length <= clockKeptMax;
     if (isSmall && (state === undefined || sizeOf(state.fields) <= membersKeptMax)) this.#decoded = decoded;
@@ -134,7 +135,7 @@ export class RecordCache {
   #found = 0;
   #missed = 0;
 
-  /** A `bytesMax` of 0 disables the caching of records. `misses` returns true to force a cache miss. */
+  /** A `bytesMax` of 0 disables record caching. `misses` forces a cache miss whenever it returns true. */
   constructor(bytesMax: number, misses: () => boolean = () => false) {
     this.#generationBytesMax = bytesMax / 2;
     this.#recordBytesMax = bytesMax * shareMax;
@@ -232,7 +233,7 @@ export class RecordCache {
   #renewWhenFull(): void {
     if (this.#young.bytes <= this.#generationBytesMax) return;
     const next = new Generation();
-    // Keep pending changes. This is rare, because a disk write must outlast a whole generation.
+    // Carry pending changes over. This is rare, because it requires a disk write that outlasts a whole generation.
     if (this.#old.changes > 0)
       for (const entry of this.#old.entries.values()) if (entry.change !== undefined) next.add(entry);
     this.#old = this.#young;

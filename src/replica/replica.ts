@@ -1,6 +1,6 @@
 /**
  * This node's replica. It serves reads, creates versions as the coordinating replica, and merges records from peers. The logic is
- * in core/causality. This class applies each result atomically (pending-records.ts) and stores it before it is acknowledged.
+ * in core/causality. This class applies each result atomically (pending-records.ts) and stores it before acknowledging it.
  */
 
 import { type Dot, type HybridClock, type OwnReplica, sameClock, sameDot } from '../core/causality/clocks.ts';
@@ -34,7 +34,7 @@ export interface Identity extends OwnReplica {
   readonly epochsLeft: number;
   /** Resolves when an epoch is available, although another waiter may take it first. */
   ensureEpochs(): Promise<void>;
-  /** Durably records, once per run, that dots may leave the process before they are fsynced. */
+  /** Durably records that dots may be sent to other nodes before they are fsynced. It writes only once per run. */
   markBufferedDots(): Promise<void>;
 }
 
@@ -85,7 +85,8 @@ export type MergedRecord =
       /** True if the change is fsynced before the response is sent. */
       readonly synced: boolean;
       /**
-       * The merged record. Set if the incoming record had nothing new but contained a write that this replica knows was replaced.
+       * The merged record. It is set only if the incoming record added nothing new and contained a write that this replica knows
+       * has been replaced.
        */
       readonly withoutReplaced?: Uint8Array;
     }
@@ -153,8 +154,8 @@ export class Replica {
   }
 
   /**
-   * Returns `undefined` if `coordinate` can be called now. Otherwise, await the result and call this again. Rejects with
-   * EngineError.
+   * Returns `undefined` if `coordinate` can be called now. Otherwise, returns a promise that the caller must await before calling
+   * `prepare` again. The promise rejects with EngineError.
    */
   prepare(): Promise<void> | undefined {
     const { identity } = this.#deps;
@@ -204,12 +205,12 @@ export class Replica {
       }
       if (why !== undefined || decision.kind === 'refused' || bytes === undefined) {
         const rejected = { kind: 'refused', why: why as RejectedWrite['why'], record: held?.record } as const;
-        // The response includes the record, so it must wait until a crash can't undo any of it.
+        // The response includes the record, so it must not be sent until the record is on disk.
         return { outcome: rejected, stored: held?.stored };
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // A replayed write has already been applied, even if the next disk read fails.
+      // A replayed write was applied by an earlier attempt, so it counts as begun even if the next disk read fails.
       begun = replayed;
       // Rewrite a replayed record if the caller wants an fsync, because the first attempt may have been buffered.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);
@@ -231,7 +232,7 @@ export class Replica {
     }
   }
 
-  /** Compacts the stored record's vector clock if possible. Not fsynced, because it can be redone. Rejects with EngineError. */
+  /** Compacts the stored record's vector clock if possible. Skips the fsync, since it can be redone. Rejects with EngineError. */
   async closeEpochs(key: PlacedKey): Promise<void> {
     const current = this.#pending.current(key.partition, key.recordKey);
     if (current.kind !== 'found') return;
@@ -252,12 +253,12 @@ export class Replica {
    * Merges a write, repair or hint from another replica and queues the result. It is synchronous unless it has to wait for an
    * epoch. Throws MalformedError or EngineError.
    *
-   * Only a restoring repair may replace a corrupt record, because its sender has read the other replicas since the corruption, and
-   * the epoch rule covers the lost dots. An ordinary write may lack versions that this replica acknowledged, so letting it replace
-   * the record could break quorum intersection.
+   * Only a repair with `restoreCorrupt` may replace a corrupt record. Its sender has read the other replicas since the corruption
+   * occurred, and the epoch rule keeps the lost dots from being reused. An ordinary write may lack versions that this replica
+   * acknowledged, so letting it replace the record could break quorum intersection.
    *
-   * `placedBy` is the map version that the caller routed with, which must be the current one. Rejects with WrongLayoutError if the
-   * map changes before the record is queued. See `PendingRecords.write` for `unread`.
+   * `placedBy` is the version of the map that the caller used to route the record, and must be the current version. Rejects with
+   * WrongLayoutError if the map changes before the record is queued. See `PendingRecords.write` for `unread`.
    */
   queueMerge(
     key: PlacedKey,
@@ -272,8 +273,8 @@ export class Replica {
   }
 
   /**
-   * Queues a peer's record unchanged and unsynced, for a key that has no local record. Returns `undefined` if the record needs a
-   * full merge, because this replica may already know some of its writes. Throws MalformedError.
+   * Queues a peer's record as is, without an fsync, for a key that has no local record. Returns `undefined` if the record needs a
+   * full merge, because this replica may already have seen some of its writes. Throws MalformedError.
    */
   queueNew(key: PlacedKey, received: Uint8Array): Promise<void> | undefined {
     const { identity, requests } = this.#deps;
@@ -335,14 +336,14 @@ export class Replica {
   }
 
   /**
-   * Returns true if the record is pending or intact on disk. A cached record may have been corrupted on disk since it was read, and
-   * acknowledging it again asserts that it is stored. Throws EngineError.
+   * Returns true if the record is pending or intact on disk. The disk copy of a cached record may have been corrupted since it was
+   * read, so this must be checked before the record is acknowledged again. Throws EngineError.
    */
   #isStored(key: PlacedKey, held: Extract<CurrentRecord, { kind: 'found' }> | undefined): boolean {
     return held?.stored !== undefined || !this.isCorrupt(key);
   }
 
-  /** Looks up the dot of a request ID in the record and among recent requests. Throws EngineError. */
+  /** Looks up a request's dot by request ID, in the record and among recent requests. Throws EngineError. */
   findWrite(key: PlacedKey, requestId: Uint8Array): KnownWrite {
     const onDisk = this.#findIn(key, requestId, this.#pending.stored(key.partition, key.recordKey));
     // Check pending writes too, because the client may have timed out waiting for a slow disk.
@@ -413,7 +414,10 @@ export class Replica {
 
 const absent: CurrentRecord = { kind: 'absent' };
 
-/** `prepare` guarantees only one epoch, so a write that is decided twice or has several updates must reuse it. */
+/**
+ * Wraps `identity` so that it takes at most one epoch, which is all that `prepare` guarantees. A write that is decided twice or has
+ * several updates must reuse that epoch.
+ */
 function withOneEpoch(identity: OwnReplica): OwnReplica {
   const { replica, epochFloor } = identity;
   let taken: number | undefined;

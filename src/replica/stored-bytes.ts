@@ -3,8 +3,8 @@
  * partitions to the whole cluster, counting each key once. It scans a bucket once in the background and then tracks changes
  * incrementally. The estimate is too low until the scan finishes.
  *
- * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so they
- * would keep an empty bucket full.
+ * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so
+ * counting them could keep an empty bucket over its quota.
  */
 
 import type { PartitionId } from '../core/identity.ts';
@@ -78,7 +78,7 @@ export class StoredBytes implements BackgroundService {
       const ownerClass = layout.ownerClassOf(name);
       const held = ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
       const known = this.#buckets.get(name);
-      // The sum doesn't know which partition its bytes came from, so it starts over when the node gives up a partition.
+      // The total isn't tracked per partition, so the bucket must be recounted when the node gives up a partition.
       const bucket = known?.isWithin(held) ? known : new CountedBucket(env.clock);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;
@@ -200,11 +200,11 @@ function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 class ExpiringBytes {
   #total = 0;
-  /** The bytes that expire in each slot, by the end of the slot in microseconds since 1970. */
+  /** The number of bytes that expire in each slot, keyed by the slot's end time in microseconds since 1970. */
   readonly #slots = new Map<number, number>();
   #nextExpiryMicros = Number.POSITIVE_INFINITY;
 
-  /** Adds `bytes` until `record` expires. Pass the same record with a negative size to remove it again. */
+  /** Counts `bytes` until `record` expires. To undo this, pass the same record with a negative size. */
   add(record: Uint8Array, bytes: number, nowMicros: number): void {
     const death = expiryOf(record);
     if (death !== undefined) {

@@ -37,7 +37,7 @@ export interface DataStore {
   readonly tombstones: TombstoneStore;
   readonly comparisons: ExchangeStore;
   readonly promises: PromiseStore;
-  /** The path to which an outdated data directory was moved at startup. If it is set, the store is new and empty. */
+  /** The path to which an outdated data directory was moved at startup. If this is set, the store is new and empty. */
   readonly quarantinedAt: string | undefined;
   /** True if a torn batch at the end of the log was dropped at startup. See `StorageEngine.tailDropped`. */
   readonly tailDropped: boolean;

@@ -11,13 +11,13 @@ import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Timer, Timers } from '../env/env.ts';
 
-/** A log file lives for seconds, unless the write rate reaches hundreds of MiB per second. */
+/** This is frequent enough, because a log file lives for seconds unless writes reach hundreds of MiB per second. */
 const pollIntervalMs = 250;
 /** Directories with more files than this are polled less often, because listing them blocks the main thread. */
 const filesPerPoll = 1_000;
 /** The share of the open file limit that this class may use. The rest is for connections and LevelDB itself. */
 const openShareMax = 1 / 4;
-/** Used if the limit of the process is unknown or not set. */
+/** The maximum number of tables to keep open if the process's open file limit is unknown or unlimited. */
 const openMaxUnknown = 10_000;
 
 export class DeferredDeletion {
@@ -26,10 +26,10 @@ export class DeferredDeletion {
   readonly #openMax: number;
   readonly #open = new Map<string, FileHandle>();
   #look: Promise<void> | undefined;
-  /** The number of checks to skip. */
+  /** The number of polls to skip. */
   #passes = 0;
 
-  /** Polls one LevelDB directory until `stop`. At most `openMax` tables are kept open, and the rest are deleted the slow way. */
+  /** Polls a LevelDB directory until `stop`. Keeps at most `openMax` tables open. LevelDB frees the rest under its lock. */
   constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
     this.#folder = folder;
     this.#openMax = openMax;
@@ -55,7 +55,7 @@ export class DeferredDeletion {
     for (const [name, file] of this.#open) {
       if (there.has(name)) continue;
       this.#open.delete(name);
-      // Close one file at a time, because each close may occupy one of the few threads that writes also need.
+      // Close one file at a time, because each close may occupy one of the few libuv threads, which writes also need.
       await closed(file);
     }
     for (const name of names) {
@@ -65,7 +65,7 @@ export class DeferredDeletion {
       try {
         this.#open.set(name, await open(join(this.#folder, name)));
       } catch (error) {
-        // If no more files can be opened, the remaining ones are deleted the slow way.
+        // If no more files can be opened, LevelDB frees the remaining files under its lock.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') return;
       }
     }
@@ -80,7 +80,7 @@ export class DeferredDeletion {
 }
 
 function openMaxOfProcess(): number {
-  // Otherwise the report blocks on a reverse DNS lookup for every open socket (nodejs/node#46060).
+  // Without `excludeNetwork`, the report blocks on a reverse DNS lookup for every open socket (nodejs/node#46060).
   const report = process.report as typeof process.report & { excludeNetwork: boolean };
   const { excludeNetwork } = report;
   report.excludeNetwork = true;

@@ -53,14 +53,14 @@ export interface StorageEngine {
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**
-   * Applies the operations atomically and in order. With `sync`, resolves after the fsync, and otherwise once the write would
-   * survive a process crash. Concurrent writes may be applied in either order. The bytes must not change until the call resolves.
-   * After an EngineError the outcome is unknown, and the engine rejects all further calls, including reads.
+   * Applies the operations atomically and in order. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the
+   * write would survive a process crash. Concurrent writes may be applied in either order. The bytes must not change until the call
+   * resolves. After an EngineError, the outcome is unknown and the engine rejects all further calls, including reads.
    */
   write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void>;
   /**
-   * Removes a range in several unsynced steps. The range must not be written concurrently. Rejects like `write`. Absent if `write`
-   * is just as cheap.
+   * Removes a range in several unsynced steps. The range must not be written concurrently. Rejects like `write`. An engine omits
+   * this method if deleting the keys through `write` is just as cheap.
    */
   removeRange?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
   /** Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. */
@@ -68,8 +68,8 @@ export interface StorageEngine {
   /** See `entryBlocks`, which reads the ranges one by one if this method is absent. */
   blocks?(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]>;
   /**
-   * Starts storing large values in separate files, which earlier releases can't read, and returns the size threshold. Absent in
-   * engines without value files and in directories that an earlier release created.
+   * Starts storing large values in separate files, which earlier releases can't read. Returns the size from which a value counts as
+   * large. Absent if the engine has no value files or an earlier release created the directory.
    */
   enableValueFiles?(): number;
   /** Returns the approximate size on disk (or in memory). */
@@ -84,14 +84,14 @@ export interface EngineOptions {
   /** The data directory, which is created if necessary. The memory engine ignores it. */
   readonly path: string;
   /**
-   * The startup check. `full` (the default) verifies every file at about 300 MB/s and fails to open a corrupt store. `quick`
-   * verifies only the logs, for stores that are too large for a full check. Other corruption then appears as missing or corrupt
-   * records, and may crash the process with the B-tree engine.
+   * The integrity check to run at startup. `full` (the default) verifies every file at about 300 MB/s and refuses to open a corrupt
+   * store. `quick` verifies only the logs, and is meant for stores that are too large for a full check. Corruption elsewhere then
+   * appears as missing or corrupt records, and may crash the process with the B-tree engine.
    */
   readonly integrityCheck?: 'full' | 'quick';
   /** Adds jitter so that the replicas of a key don't do heavy work at the same time. If omitted, there is no jitter. */
   readonly random?: Pick<Random, 'fraction'>;
-  /** Schedules background work. If omitted, that work blocks reads and writes. */
+  /** Timers for background maintenance. If omitted, the maintenance happens inline and blocks reads and writes. */
   readonly timers?: Pick<Timers, 'every'>;
 }
 

@@ -2,10 +2,10 @@
  * Detects a copied data directory. A marker file has two attributes that a copy can't preserve: its inode number and birth time.
  * The device number is not used, because it may change after a reboot or a remount.
  *
- * Each start creates a marker with a new name and removes the old ones, which also detects an older copy restored over the
- * directory. A move within a file system preserves the marker. A move to another disk counts as a copy, which only costs a new
- * replica ID. Two cases go undetected: a volume or machine snapshot, and a copy that is taken while the store is open and restored
- * over it before the next start.
+ * At each start, the node creates a marker with a new name and removes the old markers, so it also detects an older copy that was
+ * restored over the directory. A move within a file system preserves the marker. A move to another disk counts as a copy, which
+ * only costs a new replica ID. Two cases go undetected: a volume or machine snapshot, and a copy that is taken while the store is
+ * open and then restored over the directory before the next start.
  */
 
 import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';

@@ -9,8 +9,8 @@ import { syncDirectory } from './directories.ts';
 export type Quarantine = (path: string, stamp: string) => Promise<string>;
 
 /**
- * If the directory can't be renamed, moves its contents into a subdirectory instead. This happens if it is a mount point, a symlink
- * to another disk, or the only directory that the process can write to.
+ * If the directory can't be renamed, this moves its contents into a subdirectory instead. That happens if the directory is a mount
+ * point, a symlink to another disk, or the only directory that the process can write to.
  */
 export const quarantineDirectory: Quarantine = async (path, stamp) => {
   const directory = path.replace(/(?<=[^/])\/+$/, '');

@@ -1,6 +1,6 @@
 /**
  * Error handling shared by all engines. An engine stops permanently at its first failed write, because after a failed fsync the
- * kernel may drop the dirty pages and report success for the next one (fsyncgate, Rebello et al., USENIX ATC 2020).
+ * kernel may drop the dirty pages and report success for the next fsync (fsyncgate, Rebello et al., USENIX ATC 2020).
  */
 
 import { EngineError, type EngineErrorCode } from '../engine.ts';
@@ -55,7 +55,7 @@ export class FailStop {
     if (this.#error !== undefined) throw this.#error;
   }
 
-  /** Records a failure. Always returns the first one, because later failures are usually its consequences. */
+  /** Records a failure and returns the first error recorded, because later failures are usually caused by the first. */
   fail(cause: unknown, doing: string): EngineError {
     this.#error ??= engineError(cause, doing, this.#path);
     return this.#error;

@@ -21,7 +21,7 @@ export interface CommittedBatch {
 }
 
 export interface GroupCommitOptions {
-  /** A higher limit means fewer fsyncs under load, but a longer wait for the first operation in a batch. */
+  /** The maximum operations per batch. A higher limit means fewer fsyncs under load, but a longer wait for the first operation. */
   readonly batchOperationsMax: number;
   /** A batch is closed once it reaches this size. A single larger operation is still accepted. */
   readonly batchBytesMax: number;
@@ -49,7 +49,10 @@ export class GroupCommit {
   #queuedBytes = 0;
   /** The promise of the batch that was queued last. It may already be written. */
   #lastDone: Promise<void> | undefined;
-  /** The number of unsynced batches written, and how many of them are flushed. Starts at 1 to cover the previous run's writes. */
+  /**
+   * The number of batches written without an fsync. It starts at 1, because the previous run may have left unsynced writes.
+   * `#flushed` is the number of these batches that have since been flushed.
+   */
   #unsynced = 1;
   #flushed = 0;
   #busy = false;
@@ -89,15 +92,17 @@ export class GroupCommit {
   }
 
   /**
-   * Calls `listener` once, before the first value of at least `bytes` is queued. Its writes are stored no later than that value.
+   * Calls `listener` once, before the first value of at least `bytes` bytes is queued. Any writes that the listener queues are
+   * stored no later than that value.
    */
   beforeValueOf(bytes: number, listener: () => void): void {
     this.#onLarge = { bytes, listener };
   }
 
   /**
-   * With `sync`, resolves after the fsync, and otherwise once the operation would survive a process crash. After an EngineError the
-   * outcome is unknown, and all later writes fail with the same error. Operations in the same batch return the same promise.
+   * Queues an operation. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the operation would survive a
+   * process crash. After an EngineError, the outcome is unknown and all later writes fail with the same error. Operations in the
+   * same batch share one promise.
    */
   write(operation: EngineOperation, { sync }: { readonly sync: boolean }): Promise<void> {
     const rejected = this.#failure ?? this.#ended;
@@ -194,8 +199,8 @@ export class GroupCommit {
   }
 
   /**
-   * Drains the queue, flushes, and then stores `last`, which can therefore record a clean shutdown. Later writes are rejected,
-   * because a power failure could lose them and make that record wrong. Stores nothing after a failure.
+   * Drains the queue, flushes, and then stores `last`, so `last` can safely record a clean shutdown. Later writes are rejected,
+   * because a power failure could lose them even though the shutdown was recorded as clean. Stores nothing after a failure.
    */
   async end(last: EngineOperation): Promise<void> {
     this.#ended ??= new EngineError('closed', 'the store is being closed');

@@ -4,8 +4,8 @@ import type { EntryBlock, KeyRange, StorageEngine } from '../engine.ts';
 const blockEntries = 64;
 
 /**
- * Reads sorted, disjoint ranges in blocks, because awaiting a single entry costs more than reading it. Uses a snapshot taken at the
- * first `next()`. `expected` estimates how many entries the caller will consume. Rejects with EngineError.
+ * Reads sorted, disjoint ranges in blocks, because an `await` per entry would cost more than the read itself. Uses a snapshot taken
+ * at the first `next()`. `expected` estimates how many entries the caller will consume. Rejects with EngineError.
  */
 export function entryBlocks(
   engine: StorageEngine,

@@ -1,6 +1,7 @@
 /**
  * Allocates the epochs that a store uses in its dots. Each epoch is issued once per replica ID. Before the epochs run out, the
- * store moves to a derived ID that peers can trace back to it (`storeOf`). Epochs are leased in blocks to amortize the fsync.
+ * store switches to a derived ID, which peers can map back to the store (`storeOf`). Epochs are leased in blocks to amortize the
+ * fsync.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -13,11 +14,11 @@ export interface StoredEpochs {
   readonly replicaId: number;
   /** The first epoch that has never been leased. */
   readonly lease: number;
-  /** The lowest epoch that may still be written in. Lower epochs may have dots that were sent but lost from the disk. */
+  /** The lowest epoch that may still issue dots. Lower epochs may have dots that were sent to peers but lost from the disk. */
   readonly floor: number;
 }
 
-/** The lease size. Each key that is first written here takes one epoch. A restart discards the rest of the block. */
+/** The epochs per lease. A key takes one epoch when it is first written here. A restart discards the rest of the block. */
 const block = 10_000;
 /** The next block is leased in the background when this many epochs are left. */
 const refillAt = block / 5;
@@ -52,7 +53,7 @@ export class EpochLease implements OwnReplica {
   #next: number;
   #refill: Promise<void> | undefined;
 
-  /** `stored` is this run's durable lease, which starts where `before` ended. See `nextLease` for `firstId`. */
+  /** `stored` is this run's lease, which is already durable and starts where `before` ended. See `nextLease` for `firstId`. */
   constructor(
     env: Env,
     {
@@ -74,7 +75,7 @@ export class EpochLease implements OwnReplica {
     return this.#stored.replicaId as ReplicaId;
   }
 
-  /** Actors of `replica` with a lower epoch must not issue more dots. */
+  /** The lowest usable epoch. An actor of `replica` with a lower epoch must not issue more dots. */
   get epochFloor(): number {
     return this.#stored.floor;
   }
@@ -99,7 +100,7 @@ export class EpochLease implements OwnReplica {
     return this.#next++;
   }
 
-  /** Resolves when at least one epoch is available, which is immediate except after a burst. Rejects if the store has failed. */
+  /** Resolves when an epoch is available. It has to wait only after a burst of new keys. Rejects if the store has failed. */
   async ensureEpochs(): Promise<void> {
     if (this.epochsLeft > 0) return;
     this.#startRefill();

@@ -9,8 +9,8 @@
  * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see core/repair/peer-exchanges.ts).
  *
  * Corrupt entries are ignored. Losing an exchange only delays collection. Losing a fence is harmful only if an old disk is also
- * restored, whereas assuming the strictest fence would let one flipped bit here make a healthy peer quarantine all its data. A lost
- * list of replica IDs is relearned from handshakes.
+ * restored. The alternative, treating a corrupt fence as the strictest possible one, would let one flipped bit on this node make a
+ * healthy peer quarantine all its data. A lost list of replica IDs is relearned from handshakes.
  */
 
 import { equalBytes } from '../../core/bytes.ts';

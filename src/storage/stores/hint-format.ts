@@ -11,15 +11,15 @@ import { number64 } from '../number64.ts';
 export interface StoredHint {
   /** The encoded record for the target. */
   readonly record: Uint8Array;
-  /** The wall-clock time when the oldest part was stored, in microseconds since 1970. 0 means unknown and sorts first. */
+  /** The wall-clock time when the hint was first stored, in microseconds since 1970. 0 means unknown and sorts first. */
   readonly keptAtMicros: number;
-  /** The latest known watermark of the target's store when the oldest part was stored, or 0 if there was none. */
+  /** The latest known watermark of the target's store when the hint was first stored, or 0 if none was known. */
   readonly receiverMark: number;
   /** True if the hint counted toward a client's acknowledgment. Such a hint may be the only copy, so it never expires. */
   readonly counted: boolean;
   /** True if this store created all of the hint's versions under its own dots (ADR 14). */
   readonly madeHere: boolean;
-  /** True if no part of the hint has ever been sent, so no replica can have deleted it and collected the tombstone. */
+  /** True if no part of the hint has ever been sent. If so, no replica can have deleted its values and collected the tombstone. */
   readonly unsent: boolean;
 }
 

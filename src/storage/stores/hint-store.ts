@@ -1,6 +1,6 @@
 /**
  * Stores records for unreachable replicas until those replicas acknowledge them (Dynamo, section 4.6). There is one hint per target
- * and key, and later records are merged into it. Hints are replayed in the order in which their oldest parts were stored. See
+ * and key, and later records are merged into that hint. Hints are replayed in the order in which they were first stored. See
  * hint-format.ts for the encoding.
  */
 
@@ -71,7 +71,7 @@ interface Flight {
 }
 
 const entriesPerTick = 64;
-/** The share of the space available to uncounted hints. The rest is reserved for writes that would otherwise be rejected. */
+/** The share of the space that uncounted hints may use. The rest is reserved for counted hints, without which writes fail. */
 const uncountedShare = 0.9;
 const checksumLength = 4;
 const nothing = new Uint8Array(0);
@@ -174,8 +174,8 @@ export class HintStore {
   }
 
   /**
-   * Returns up to `limit` age index entries after `after`, oldest first. A short result means that there are no more. The hints may
-   * have been removed or changed since (see `at`).
+   * Returns up to `limit` age index entries that follow `after`, oldest first. Fewer than `limit` means that there are no more. The
+   * hints may be removed or changed before the caller reads them (see `at`).
    */
   async oldest(target: NodeId, after: HintOrder | undefined, limit: number): Promise<HintOrder[]> {
     const places: HintOrder[] = [];
@@ -242,7 +242,8 @@ export class HintStore {
     const pause = async (): Promise<void> => {
       if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     };
-    // For each target, the checksum sum of the actual index entries minus that of the expected ones. 0 means they match.
+    // For each target, the sum of the checksums of its actual index entries, minus the same sum for the expected entries. A
+    // difference of 0 means that the index is correct.
     const differences = new Map<NodeId, number>();
     const add = (target: NodeId, order: Uint8Array, sign: 1 | -1): void => {
       differences.set(target, ((differences.get(target) ?? 0) + sign * (1 + this.#crc32(order))) | 0);
@@ -266,7 +267,7 @@ export class HintStore {
     for (const [target, difference] of differences) {
       if (difference === 0) continue;
       if (this.#totals.has(target)) await this.#putInOrder(target);
-      // Replay removes orphaned entries, but it never reads the index of a target that has no hints.
+      // Replay normally removes orphaned entries, but it skips targets that have no hints, so remove their entries here.
       else await removeRange({ engine: this.#engine, commit: this.#commit }, orderRange(target, undefined));
     }
   }
@@ -301,7 +302,8 @@ export class HintStore {
       keptAtMicros: older.keptAtMicros,
       receiverMark: older.receiverMark,
       counted: older.counted || how.counted,
-      // Merging in another store's versions clears the flag. A record created here has seen everything stored here.
+      // Merging in another store's versions clears the flag. A record created here sets the flag, because that record has seen
+      // every version that is stored here.
       madeHere: how.madeHere || (older.madeHere && same),
       unsent: how.unsent && older.unsent,
     };

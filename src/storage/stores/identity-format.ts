@@ -31,7 +31,8 @@ export const groupsFormat = 8;
 
 /**
  * The format that adds value files (value-files/large-value-engine.ts). A store adopts it when it writes its first large value.
- * Value files are local, so the node reports `shared-format` to its peers instead. Higher formats come from newer releases.
+ * Peers never see value files, so the node reports `shared-format` to them instead of this number. Any higher format was written by
+ * a newer release.
  */
 export const valueFilesFormat = 9;
 
@@ -59,7 +60,7 @@ export class IdentityError extends Error {
   }
 }
 
-/** The expected owner of the store, and its directory for error messages. */
+/** The cluster and node that the store must belong to. `path` is used only in error messages. */
 export interface IdentityOptions {
   readonly clusterId: string;
   readonly nodeId: NodeId;
@@ -110,7 +111,7 @@ export interface StoredIdentity {
   /** The newest format of any data that the store shares with other nodes. */
   readonly format: number;
   readonly hasValueFiles: boolean;
-  /** The newest format that every member's store was known to have, or 0 if none has been agreed on. */
+  /** The newest format that every member's store is known to support, or 0 if the members have not agreed on one. */
   readonly writtenFormat: number;
   readonly replicaId: number;
   readonly epochs: StoredEpochs;
@@ -123,7 +124,7 @@ export interface StoredIdentity {
   readonly setBack: boolean;
   /** The store's running time (core/running-time.ts). */
   readonly runningMs: number;
-  /** The store's previous replica ID and watermark, kept until every peer has checked them. 0 if there are none. */
+  /** The store's previous replica ID and watermark, which are kept until every peer has checked them. Otherwise, both are 0. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
   /** The first watermark that the store saved. 0 if there is none yet, or if an earlier release created the store. */
@@ -197,7 +198,7 @@ export async function readIdentity(
   const optional = (name: IdentityName): number => (present.has(name) ? integer(name) : 0);
   const replicaId = integer('replica');
   const inDots = optional('epoch-replica');
-  // Both entries are required, because the process may have crashed between writing them.
+  // Require both `format` and `shared-format`, because the process may have crashed between the two writes.
   const hasValueFiles = format >= valueFilesFormat && present.has('shared-format');
   return {
     format: hasValueFiles ? integer('shared-format') : format,

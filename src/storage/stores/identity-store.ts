@@ -75,7 +75,7 @@ export async function openIdentityStore(
   const moved = former.mark !== undefined && mark !== undefined && !mark.found.includes(former.mark);
   const hasForgotten = former.format >= linearizableFormat && (await options.hasForgotten?.()) === true;
   const copied = moved || former.setBack || hasForgotten;
-  // The original directory may have issued more dots since it was copied. A new replica ID rules out collisions with them.
+  // The original directory may have issued more dots since it was copied. A new replica ID avoids reusing those dots.
   const previous = copied ? { ...former, ...newIdOver(former, deps.env) } : former;
   // If the last run may have sent dots that are not on disk, no existing actor may ever issue another dot. Persist a floor at the
   // first epoch of the new block, which is greater than every epoch used so far.
@@ -127,13 +127,13 @@ export async function openIdentityStore(
 interface OpenedLayout {
   /** The serialized layout to store. */
   readonly remember: string;
-  /** The nodes that must be up with the same layout before it may be stored. Usually empty. */
+  /** The nodes that must be running with the same layout before this node can persist the layout. Usually empty. */
   readonly witnesses: readonly NodeId[];
 }
 
 /**
- * Returns the layout to store. Throws IdentityError if it would assign data to nodes that don't have it. An empty node may adopt
- * any layout, but only together with the nodes of the previous one, which won't start under the new layout if they have data.
+ * Returns the layout to store. Throws IdentityError if it would assign data to nodes that don't have the data. An empty node may
+ * adopt any layout, but must wait for the previous layout's nodes, which refuse to start under the new layout if they have data.
  */
 function layoutToServe(
   written: string | undefined,
@@ -170,7 +170,7 @@ function newId(env: Env): Pick<StoredIdentity, 'replicaId' | 'epochs'> {
 
 /**
  * Assigns a new replica ID to existing data. The node serves no requests until every peer has checked that data (`forgetFormer`).
- * If the ID changes twice in a row, no peer has seen the intermediate ID, so the original one is kept as the former ID.
+ * If the ID changes again before then, no peer has seen the intermediate ID, so the original ID remains the former ID.
  */
 function newIdOver(
   { replicaId, epochs, highWaterMicros, formerReplicaId, formerMark }: StoredIdentity,
@@ -191,7 +191,7 @@ export class IdentityStore {
   /** The clock watermark at startup. */
   readonly openedAtMark: number;
   readonly epochs: EpochLease;
-  /** The total time that this store has been served, across restarts. It is persisted with the clock watermark. */
+  /** The total time that this store has been in service, across restarts. It is persisted with the clock watermark. */
   readonly running: RunningTime;
   /** The value that `savePeerAddresses` last stored before this run. */
   readonly peerAddresses: string | undefined;
@@ -239,7 +239,7 @@ export class IdentityStore {
       deps.env,
       { firstId: stored.replicaId, before: opened.epochsBefore, stored: stored.epochs },
       async (epochs) => {
-        // The lease goes last, so that a partial update can't make a used epoch look free. Each write is synced, because a later
+        // Write the lease last, so that a partial update can't make a used epoch look free. Each write is synced, because a later
         // synced write doesn't make an earlier batch durable.
         const writes = putEpochs(deps.crc32, epochs).map((operation) =>
           this.#commit.write(operation, { sync: true }),
@@ -259,14 +259,14 @@ export class IdentityStore {
         : { replicaId: stored.formerReplicaId, mark: stored.formerMark };
   }
 
-  /** The store's previous identity. It is kept until every peer that may know a later state has checked it. */
+  /** The store's previous identity. It is kept until every peer that may have seen a later state of the store has checked it. */
   get former(): FormerStore | undefined {
     return this.#former;
   }
 
   /**
-   * This store's first watermark. Anything meant for the node's previous store has a lower one. 0 if unknown. Infinity if no
-   * watermark has been stored yet, in which case any known watermark belongs to another store.
+   * This store's first watermark, or 0 if unknown. A hint meant for the node's previous store carries a lower watermark. The value
+   * is Infinity until a watermark is stored, because any watermark that a peer knows before then belongs to another store.
    */
   get bornMark(): number {
     return this.#awaitsFirstWatermark ? Number.POSITIVE_INFINITY : this.#bornMark;
@@ -280,8 +280,8 @@ export class IdentityStore {
   }
 
   /**
-   * The nodes that must be up with the same configuration before this node serves requests. This applies when an empty node starts
-   * under a changed layout. The witnesses may have data, in which case they won't start under that layout.
+   * The nodes that must be running with the same configuration before this node serves requests. This applies when an empty node
+   * starts under a changed layout. If any of those nodes has data, it refuses to start under that layout.
    */
   get layoutWitnesses(): readonly NodeId[] {
     return this.#layout?.witnesses ?? [];
@@ -329,7 +329,7 @@ export class IdentityStore {
     await Promise.all([shared, write('format', Math.max(this.#format, valueFilesFormat))]);
   }
 
-  /** Registers a listener that is called after a new format is on disk, including one raised by a cluster map. */
+  /** Registers a listener that is called after a new format is on disk, including when a cluster map raises the format. */
   onFormatStored(listener: (format: number) => void): void {
     this.#formatListeners.push(listener);
   }
@@ -346,7 +346,7 @@ export class IdentityStore {
   }
 
   /**
-   * Stores the map behind all queued writes, so that writes accepted under the previous map reach the disk first. Also raises the
+   * Stores the map after all queued writes, so that writes accepted under the previous map reach the disk first. Also raises the
    * storage format to `format`, which locks out releases that can't read the map (core/cluster-map/map-format.ts).
    */
   async saveClusterMap(text: string, format: number): Promise<void> {
@@ -379,7 +379,7 @@ export class IdentityStore {
   async saveHighWater(micros: number): Promise<void> {
     if (micros <= this.#highWaterMicros) return;
     this.#highWaterMicros = micros;
-    // Queue this before the watermark so that they share an fsync. If it fails, so does the watermark.
+    // Queue the running time first, so that it shares the watermark's fsync. If this write fails, the watermark write fails too.
     this.#write('running', number64(this.running.now()));
     if (this.#awaitsFirstWatermark) {
       this.#awaitsFirstWatermark = false;
@@ -390,14 +390,14 @@ export class IdentityStore {
     if (micros > this.#storedMark) this.#storedMark = micros;
   }
 
-  /** The clock watermark that is known to be durable. Peers remember it, because no later state of this store has a lower one. */
+  /** The latest durable clock watermark. Peers remember it, because the store can never legitimately report a lower one. */
   get storedMark(): number {
     return this.#storedMark;
   }
 
   /**
-   * Stops the store because peers have seen a later state of it. Later calls fail with `error`, and the next start takes a new
-   * replica ID.
+   * Stops the store because peers have proved that it was rolled back. Later calls fail with `error`, and the store takes a new
+   * replica ID at the next start.
    */
   async retire(error: EngineError): Promise<void> {
     await this.#commit.stop(error, put(this.#crc32, 'set-back', Uint8Array.of(1)));
@@ -405,7 +405,7 @@ export class IdentityStore {
 
   /**
    * Stops the store because peers have garbage-collected tombstones that it never received. Later calls fail with `error`, and the
-   * next start quarantines the data directory.
+   * data directory is quarantined at the next start.
    */
   async outdate(error: EngineError): Promise<void> {
     await this.#commit.stop(error, put(this.#crc32, 'outdated', Uint8Array.of(1)));
@@ -416,7 +416,7 @@ export class IdentityStore {
     await this.#commit.stop(error, put(this.#crc32, 'ended-clean', Uint8Array.of(0)));
   }
 
-  /** Must resolve before this replica sends a dot that is not fsynced. Costs one fsync per run. */
+  /** Records that this run may send dots before they are fsynced. Must resolve before the first such dot is sent. */
   markBufferedDots(): Promise<void> {
     this.#bufferedDots ??= this.#commit.write(put(this.#crc32, 'buffered-dots', Uint8Array.of(1)), {
       sync: true,

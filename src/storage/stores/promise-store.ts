@@ -1,6 +1,6 @@
 /**
  * This store's Paxos promises for linearizable keys (core/linearizable/partition-promise.ts). They are also cached in memory,
- * because every request from a leader needs one.
+ * because every request from a leader is checked against a promise.
  *
  * Engine key, which must not change: 0x08, replication factor (1 byte), partition (2 bytes, big-endian).
  */

@@ -85,7 +85,7 @@ export class RecordStore {
     this.#corruptionListeners.push(listener);
   }
 
-  /** Returns the last written record, whose bytes the caller owns. An I/O error throws EngineError and never reads as `absent`. */
+  /** Returns the last written record. The caller owns the bytes. An I/O error throws EngineError instead of returning `absent`. */
   read(partition: PartitionId, recordKey: Uint8Array): StoredRead {
     if (this.#commit.failure !== undefined) throw this.#commit.failure;
     const engineKey = engineKeyOf(partition, recordKey);
@@ -94,9 +94,9 @@ export class RecordStore {
   }
 
   /**
-   * With `sync`, resolves after the fsync, and otherwise once the record would survive a process crash. Until then, the bytes must
-   * not change, and a read may return the old or the new record (src/replica/pending-records.ts tracks the latest). After an
-   * EngineError, all further operations fail.
+   * Writes a record. With `sync`, it resolves after the fsync. Without `sync`, it resolves once the record would survive a process
+   * crash. Until then, the bytes must not change, and a read may return either the old or the new record
+   * (src/replica/pending-records.ts tracks the latest one). After an EngineError, all further operations fail.
    */
   write(
     partition: PartitionId,
@@ -139,7 +139,7 @@ export class RecordStore {
     return this.#walk({ from, to: partitionStart(partition + 1) });
   }
 
-  /** Like `entries`, but only the records of one bucket. */
+  /** Like `entries`, but yields only the records of one bucket. */
   bucketEntries(partition: PartitionId, bucket: string): AsyncIterable<StoredEntry> {
     return this.#walk(bucketRange(partition, bucket));
   }
@@ -207,7 +207,7 @@ export class RecordStore {
   #open(engineKey: Uint8Array, value: Uint8Array): StoredRead {
     const record = openValue(this.#crc32, engineKey, value);
     if (record !== undefined) {
-      // An iterator on an older snapshot may have reported the corruption after it was repaired.
+      // Clear any stale entry. An iterator on an older snapshot may have reported the record as corrupt after it was repaired.
       if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(mapKeyOf(engineKey));
       return { kind: 'found', record };
     }

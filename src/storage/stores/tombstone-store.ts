@@ -45,7 +45,7 @@ export async function openTombstoneStore(deps: Required<StoreDependencies>): Pro
 
 /** The progress of garbage collection in a partition. */
 export interface Collected {
-  /** Hints created before this watermark of this store may be older than the collected records. */
+  /** A watermark of this store. Hints that were created before it may be older than the collected records. */
   readonly mark: number;
   /** An upper bound on the hybrid time at which the collected records were deleted or expired. */
   readonly diedMicros: number;
@@ -80,8 +80,8 @@ export class TombstoneStore {
   }
 
   /**
-   * Removes the entries that match `isGone`. It scans the whole index once, because most partitions have no entries. Must be called
-   * before the records are removed. Rejects with EngineError.
+   * Removes the entries that match `isGone`. It scans the whole index once instead of seeking to each partition, because most
+   * partitions have no entries. Must be called before the records are removed. Rejects with EngineError.
    */
   async forget(isGone: (recordKey: Uint8Array) => boolean, signal?: AbortSignal): Promise<void> {
     let after: Uint8Array | undefined;
@@ -134,7 +134,8 @@ export class TombstoneStore {
   }
 
   /**
-   * Raises a partition's values, effective immediately. They are stored before any removal queued later. Rejects with EngineError.
+   * Raises a partition's `Collected` values. The new values take effect immediately, and are stored before any removal that is
+   * queued later. Rejects with EngineError.
    */
   raiseCollected(partition: PartitionId, { mark, diedMicros }: Collected): Promise<void> {
     const before = this.collected(partition);

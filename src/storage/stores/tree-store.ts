@@ -1,11 +1,11 @@
 /**
  * Persists the Merkle trees of idle partitions, so that startup doesn't have to read every record. The engine key is 0x04 and the
  * partition (2 bytes, big-endian). The value is a format byte, an 8-byte digest of the rules that assign records to trees, and the
- * number of trees. Each tree follows as a bitmap of its nonempty leaves and then their hashes.
+ * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves.
  *
  * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules:
  *
- * - Call `put` only when every write that the trees include is durable, or will be synced earlier in the queue.
+ * - Call `put` only when every write that the trees include is durable, or is queued earlier as a synced write.
  * - Call `remove` before queuing the next write to the partition. The removal is synced, so no later write survives without it.
  */
 
@@ -29,7 +29,7 @@ export interface StoredTrees {
 }
 
 const prefix = 0x04;
-/** Increases when the layout of the value or the hashes themselves change. */
+/** Increment this when the layout of the value or the way that hashes are computed changes. */
 const format = 1;
 const bitmapBytes = leavesPerPartition / 8;
 const rulesBytes = 8;
@@ -53,7 +53,8 @@ export class TreeStore {
   }
 
   /**
-   * Durably stores a partition's trees. A shared fsync is cheaper than flushing unsynced writes later. Rejects with EngineError.
+   * Durably stores a partition's trees. The write is synced, because sharing an fsync now is cheaper than flushing an unsynced
+   * write later. Rejects with EngineError.
    */
   put(partition: PartitionId, trees: readonly PartitionTree[], rules: Uint8Array): Promise<void> {
     const key = engineKeyOf(partition);
@@ -101,7 +102,7 @@ function encodeTrees(trees: readonly PartitionTree[], rules: Uint8Array): Uint8A
   return bytes.subarray(0, at);
 }
 
-/** Returns `undefined` unless the bytes have this format and these rules. */
+/** Returns `undefined` unless the trees are encoded in the current format and were built under `rules`. */
 function decodeTrees(bytes: Uint8Array, rules: Uint8Array): PartitionTree[] | undefined {
   if (bytes.length < headerBytes || bytes[0] !== format) return undefined;
   for (let i = 0; i < rulesBytes; i++) if (bytes[1 + i] !== rules[i]) return undefined;

@@ -2,8 +2,9 @@
  * An LSM that stores large values in separate files (WiscKey, Lu et al., FAST 2016). Compaction rewrites each entry about ten
  * times, which dominates the cost of large values, so the LSM stores only a pointer (value-place.ts).
  *
- * A pointer is written only after its value is durable. A file is removed only when no pointer refers to it, even after a power
- * failure. A dangling pointer therefore means corruption, and reads like a value that fails its checksum.
+ * A pointer is written only after its value is durable. A file is removed only when no pointer refers to it and a power failure
+ * can't bring such a pointer back. A dangling pointer therefore means corruption, and is treated like a value that fails its
+ * checksum.
  */
 
 import type { Timer, Timers } from '../../env/env.ts';
@@ -38,7 +39,7 @@ type Lsm = StorageEngine & Required<Pick<StorageEngine, 'blocks' | 'removeRange'
 
 const usualValueBytesMin = 4 * 1024;
 const usualFileBytesMax = 64 * 1024 * 1024;
-/** A block of large values ends with the value that reaches this size. */
+/** `blocks` ends a block as soon as its values add up to this size. */
 const blockBytes = 256 * 1024;
 const pollIntervalMs = 60_000;
 const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
@@ -114,7 +115,7 @@ class LargeValueEngine implements StorageEngine {
     try {
       return this.#files.read(place);
     } catch (cause) {
-      // A bad sector. The empty value fails its checksum, so the record is counted as corrupt and repaired from other replicas.
+      // EIO means a bad sector. Return an empty value, which fails its checksum, so that the record is repaired from peers.
       if ((cause as NodeJS.ErrnoException).code === 'EIO') return new Uint8Array(0);
       throw engineError(cause, 'reading from', this.#options.folder);
     }

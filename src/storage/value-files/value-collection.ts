@@ -1,7 +1,8 @@
 /**
  * Reclaims the space of overwritten and deleted values. Whenever a file fills up, the collector examines two older files. If less
- * than half of a file is live, it rewrites the live values and removes the file, so frequently overwritten values use about twice
- * their size. Deletions don't fill files, so it also examines one file periodically, and continues for as long as that frees space.
+ * than half of a file is live, the collector rewrites the live values and removes the file. Frequently overwritten values therefore
+ * take about twice their size on disk. Deletions don't fill files, so the collector also examines one file periodically, and moves
+ * on to the next file for as long as that frees space.
  */
 
 import { EngineError } from '../engine.ts';
@@ -134,7 +135,7 @@ export class ValueCollection {
   }
 }
 
-/** Returns true for errors such as a bad sector. Reads of the value report them, and they must not stop the store here. */
+/** Returns true for errors such as a bad sector. These must not stop the store here, and surface when the value is read. */
 function isDiskError(error: unknown): boolean {
   return error instanceof EngineError || (error as NodeJS.ErrnoException).syscall !== undefined;
 }

@@ -33,7 +33,7 @@ export class BrokenFileError extends Error {
 
 /** The maximum number of files to keep open for reading. */
 const openMax = 256;
-/** The read sizes for scanning small and large values. Both exceed the maximum key length. */
+/** The read sizes for a scan: `many` for small values and `one` for large values. Both exceed the maximum key length. */
 const windowBytes = { many: 128 * 1024, one: 4 * 1024 };
 const suffix = '.values';
 
@@ -83,7 +83,7 @@ export class ValueFiles {
   append(values: readonly LargeValue[]): Promise<readonly ValuePlace[]> {
     const appended = this.#lastAppend.then(() => this.#append(values));
     this.#lastAppend = appended;
-    // The next call reports the error too.
+    // Avoid an unhandled rejection. The next call reports the error too.
     appended.catch(() => undefined);
     return appended;
   }

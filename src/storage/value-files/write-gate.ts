@@ -18,7 +18,7 @@ export class WriteGate {
     }
   }
 
-  /** Runs a potentially long removal. `alone` waits for it to finish, but doesn't block other writers while waiting. */
+  /** Runs a potentially long removal. A call to `alone` waits for the removal without blocking other writers in the meantime. */
   async remove(task: () => Promise<void>): Promise<void> {
     while (this.#alone !== undefined) await this.#alone;
     this.#removing++;

@@ -1,9 +1,8 @@
 /**
  * Verifies an LMDB file before LMDB maps it. LMDB has no checksums and trusts every page number, offset and length, so one flipped
  * bit can crash the process, misdirect a search or allocate a page twice. This check verifies that the meta pages agree, the pages
- * of both trees are well-formed, keys are sorted, counters match, and no page is used twice or is both free and used. Bit flips
- * that preserve the key order are left to the value checksums. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped in
- * lmdb-js.
+ * of both trees are well-formed, keys are sorted, counters match, and no page is used twice or is both free and used. The value
+ * checksums catch any bit flips that preserve the key order. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped in lmdb-js.
  */
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
@@ -262,7 +261,10 @@ class BtreeCheck {
     return bytes.subarray(headerLength);
   }
 
-  /** A free list is a count followed by page numbers. -n before a number means a run of n pages, and 0 is an empty slot. */
+  /**
+   * A free list is a count followed by page numbers. A value of -n marks the next number as the start of a run of n pages. A value
+   * of 0 is an empty slot.
+   */
   #useFreeList(list: Buffer): void {
     const count = list.length >= 8 ? list.readBigInt64LE(0) : -1n;
     if (count < 0n || count > BigInt(list.length / 8 - 1))

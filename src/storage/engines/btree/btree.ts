@@ -2,9 +2,10 @@
  * The B-tree engine: LMDB through lmdb-js (copy-on-write, memory-mapped; http://www.lmdb.tech/doc). It favors reads, because a get
  * traverses mapped pages without a system call.
  *
- * The library's `overlappingSync` default is turned off. It exposes commits before they are durable, leaves `flushed` pending
- * forever after a failed flush, and relies on the boot ID during recovery. Without it, LMDB writes the pages, calls fdatasync, and
- * then writes the meta page with O_DSYNC. Every write is therefore synced, and group commit amortizes the cost.
+ * The library enables `overlappingSync` by default, but this engine disables it. That option exposes commits before they are
+ * durable, leaves `flushed` pending forever after a failed flush, and relies on the boot ID during recovery. Without the option,
+ * LMDB writes the pages, calls fdatasync, and then writes the meta page with O_DSYNC. Every write is therefore synced, and group
+ * commit amortizes the cost.
  */
 
 import { mkdir, statfs } from 'node:fs/promises';
@@ -25,7 +26,7 @@ import type {
 import { engineError, FailStop } from '../engine-failure.ts';
 import { checkBtreeFile } from './btree-check.ts';
 
-/** Reserves only address space. The file grows as needed, and a fixed-size map is never remapped during a read. */
+/** The map size, which reserves only address space. The file grows as needed, and a fixed size avoids remapping during reads. */
 const mapBytes = 2 ** 40;
 /** LMDB's limit with 4-KiB pages. Kindred's keys have at most 3 + 64 + 1 + 1,024 bytes. */
 const keyLengthMax = 1978;
@@ -50,7 +51,7 @@ export async function openBtreeEngine(
       encoding: 'binary',
       keyEncoding: 'binary',
       overlappingSync: false,
-      // With this option, the library creates an internal promise per event-loop iteration, whose rejection would be unhandled.
+      // If this is enabled, the library creates an internal promise per event-loop iteration, whose rejection would be unhandled.
       eventTurnBatching: false,
       mapSize: mapBytes,
     });
@@ -230,7 +231,7 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** lmdb-js rejects with "Commit failed (see commitError for details)"; the reason is a promise that rejects with it. */
+/** Returns the real cause of a failed commit. lmdb-js reports it through `commitError`, a promise that rejects with the cause. */
 async function causeOfCommitError(error: unknown): Promise<unknown> {
   const { commitError } = error as { commitError?: Promise<unknown> };
   if (commitError === undefined) return error;

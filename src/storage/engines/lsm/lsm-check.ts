@@ -34,8 +34,8 @@ export async function checkLsmFiles(
     manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
-  // A log is deleted only after the manifest names its successor, so the named log always exists. If the manifest is torn, this
-  // distinguishes a crash during an append (the log exists) from a lost entry (the log is gone).
+  // LevelDB deletes a log only after the manifest names its successor, so the log that the manifest names always exists. If the
+  // manifest is torn, this check distinguishes a crash during an append (the log exists) from a lost entry (the log is gone).
   const logNames = [...names].filter(
     (name) => name.endsWith('.log') && Number.parseInt(name, 10) >= live.logNumber,
   );
@@ -47,7 +47,7 @@ export async function checkLsmFiles(
     const { state, end } = readLog(await readFile(join(folder, name)));
     if (state === 'damaged')
       throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
-    // LevelDB would skip the hole and apply the entries after it.
+    // Truncate at the hole, because LevelDB would otherwise skip it and apply the later entries.
     if (state === 'holed') await truncate(join(folder, name), end);
     tailDropped ||= state !== 'whole';
   }

@@ -39,7 +39,7 @@ export function readLog(bytes: Uint8Array): LogFile {
   while (at < bytes.length) {
     const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
     if (blockEnd - at < headerLength) {
-      // A block remainder that is too short for a header is padding, except at the end of the file, where it is a torn header.
+      // Trailing bytes in a block that are too few for a header are padding. At the end of the file, they are a torn header.
       if (blockEnd === bytes.length && blockEnd % blockLength !== 0) return { state: 'torn', end, entries };
       at = blockEnd;
       continue;
@@ -63,7 +63,7 @@ export function readLog(bytes: Uint8Array): LogFile {
   return { state: fragments === undefined ? 'whole' : 'torn', end, entries };
 }
 
-/** Returns LevelDB's masked CRC. The rotation and offset keep it effective on data that contains other checksums. */
+/** Returns LevelDB's masked CRC. Masking (a rotation and an offset) keeps the CRC effective on data with embedded checksums. */
 export function maskedCrc32c(bytes: Uint8Array, from: number, to: number): number {
   const crc = crc32c(bytes.subarray(from, to));
   return (((crc >>> 15) | (crc << 17)) + maskDelta) >>> 0;

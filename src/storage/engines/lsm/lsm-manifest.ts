@@ -24,7 +24,7 @@ export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined
       const length = varint();
       at += length;
     };
-    // Within an edit, deletions are applied before additions, although they have greater numbers. LevelDB does the same.
+    // LevelDB encodes an edit's deletions before its additions, so applying the fields in order gives the same result as LevelDB.
     while (at < edit.length) {
       const tag = varint();
       switch (tag) {

@@ -1,6 +1,6 @@
 /**
- * The LSM engine: LevelDB through classic-level (O'Neil et al. 1996; https://github.com/google/leveldb). It is the default: a
- * write is one append, so group commit gains the most from each fsync, and reads of recent data do not touch the disk.
+ * The LSM engine: LevelDB through classic-level (O'Neil et al. 1996; https://github.com/google/leveldb). It is the default engine.
+ * A write is a single append, which suits group commit, and reads of recent data do not touch the disk.
  */
 
 import { existsSync } from 'node:fs';
@@ -27,8 +27,9 @@ import { engineError, FailStop } from '../engine-failure.ts';
 import { checkLsmFiles } from './lsm-check.ts';
 
 /**
- * A larger log means fewer, larger tables but a longer replay at startup (about 100 ms for 16 MiB). The size is randomized because
- * writing a table delays writes. With equal sizes, all replicas of a key would stall together and no quorum could respond.
+ * The range of write buffer sizes. A larger buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for
+ * 16 MiB). The size is randomized because flushing the buffer to a table delays writes. With equal sizes, all replicas of a key
+ * would stall together and no quorum could respond.
  */
 const writeBufferBytesMin = 8 * 2 ** 20;
 const writeBufferBytesMax = 24 * 2 ** 20;
@@ -41,7 +42,7 @@ const tableFileBytes = 8 * 2 ** 20;
 const entriesPerPage = 256;
 /** A seek costs as much as reading this many entries. */
 const entriesPerSeek = 16;
-/** LevelDB returns fewer entries if they reach this size. */
+/** The size limit for a page of entries. LevelDB ends a page early once it reaches this size. */
 const pageBytes = 64 * 1024;
 const noValue = new Uint8Array(0);
 
@@ -51,7 +52,7 @@ const removalsMax = 2;
 /** LevelDB doesn't start a new log if the compaction request is queued behind two writes, so the request must be retried. */
 const flushAttemptsMax = 50;
 
-/** Sorts after all real keys. Every flush deletes it, so tables may extend up to it. */
+/** A key that sorts after all real keys. Every flush writes a deletion of this key, so a table's key range may include it. */
 const unusedKey = Uint8Array.of(0xff);
 /** Sorts after `unusedKey`, so no table contains it. */
 const beyondTables = Uint8Array.of(0xff, 0xff);
@@ -85,10 +86,10 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   const lock = await lockDirectory(path);
   try {
     const folder = join(path, 'lsm');
-    // Create this first, or an interrupted first start would leave a directory that looks like an earlier release's.
+    // Create the value directory first, or an interrupted first start would look like an earlier release's data directory.
     if (!existsSync(folder)) makeDirectory(valueFolder);
     const { tailDropped } = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
-    // LevelDB's diagnostic log, which is rotated only at startup and can grow without limit.
+    // Remove LevelDB's old diagnostic log, which is rotated only at startup and can grow without limit.
     await rm(join(folder, 'LOG.old'), { force: true });
     const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
       ...binary,
@@ -181,7 +182,7 @@ class LsmEngine implements StorageEngine {
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
     this.#state.check();
     const { from, to, limit = -1, keysOnly = false, reverse = false } = range;
-    // Unneeded values are cheapest to return as empty strings.
+    // If the values aren't needed, the cheapest option is to have them returned as empty strings.
     const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
     const iterator = this.#level.iterator({
       ...what,
@@ -268,11 +269,11 @@ class LsmEngine implements StorageEngine {
   /** Forces LevelDB to write its memtables to tables. */
   async #writeTables(): Promise<void> {
     const before = Math.max(...(await logNumbers(this.#folder)));
-    // LevelDB doesn't report whether a compaction succeeded, but it starts a new log before it writes the old memtable.
+    // LevelDB doesn't report whether a compaction ran, so watch for the new log that it starts before flushing the memtable.
     for (let attempt = 1; Math.max(...(await logNumbers(this.#folder))) <= before; attempt++) {
       if (attempt > flushAttemptsMax)
         throw new Error('LevelDB could not start a new log (the disk is full or too many files are open)');
-      // Every compaction flushes the memtables first. No table contains this key, so none is rewritten.
+      // Every compaction flushes the memtables first. No table contains this key, so no table is rewritten.
       await this.#level.compactRange(beyondTables, beyondTables);
     }
     // If LevelDB failed to write the table, it rejects this write.
