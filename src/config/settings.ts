@@ -66,7 +66,7 @@ export const settings = z.strictObject({
     id: id().default('kindred'),
     /**
      * The replication factor (N). With more replicas, the cluster tolerates [more failures](docs/concepts/consistency.md) but uses
-     * proportionally more disk space. `QUORUM` requests succeed with up to floor((N - 1) / 2) replicas down.
+     * proportionally more disk space. `QUORUM` requests can tolerate up to floor((N - 1) / 2) unavailable replicas.
      * @default 3, or the number of members if there are fewer
      */
     replication: integer(1, 15).optional(),
@@ -80,7 +80,7 @@ export const settings = z.strictObject({
   }),
 
   /**
-   * The ID of the member that this process runs as.
+   * This node's member ID.
    * @default the only member, if there is just one
    */
   node: id().optional(),
@@ -159,14 +159,16 @@ export const settings = z.strictObject({
     /** Whether fallback nodes count toward a write's consistency level. They count with `sloppy`, but not with `strict`. */
     handoff: z.enum(['strict', 'sloppy']).default('strict'),
     /**
-     * How the bucket handles concurrent writes. `siblings` keeps all of them. `last-write-wins` keeps the one with the latest timestamp and
-     * silently discards the rest. [`linearizable`](docs/develop/linearizable.md) orders all writes and has its own consistency level.
+     * How the bucket handles concurrent writes. `siblings` keeps all of them. `last-write-wins` keeps the one with the latest
+     * timestamp and silently discards the rest. [`linearizable`](docs/develop/linearizable.md) applies all writes in a single order
+     * and uses a dedicated consistency level.
      */
     conflict_policy: z.enum(['siblings', 'last-write-wins', 'linearizable']).default('siblings'),
     /** What a write without a context does to an existing value: `overwrite`, `add-sibling` or `reject`. */
     blind_write: z.enum(['overwrite', 'add-sibling', 'reject']).default('overwrite'),
     /**
-     * The warning threshold for siblings. Once a key has this many siblings, the node counts and logs reads and writes of that key.
+     * The warning threshold for siblings. Once a key has this many siblings, the node logs the reads and writes of that key and counts
+     * them in its metrics.
      */
     siblings_warn: integer(2, 1000).default(25),
     /**
@@ -175,7 +177,7 @@ export const settings = z.strictObject({
      */
     siblings_max: integer(2, 1000).default(100),
     /**
-     * The TTL of puts that don't specify an expiration. If you don't set a TTL, values are kept until they are deleted.
+     * The default TTL for puts that don't specify an expiration. If you don't set a TTL, values are kept until they are deleted.
      * @default none
      */
     ttl_ms: integer(1, 10 * 365 * dayMs).optional(),
@@ -331,8 +333,8 @@ export const settings = z.strictObject({
      */
     request_ms_max: integer(10, hourMs).default(10_000),
     /**
-     * How long before the client's deadline the node gives up on a request, so that the error details still reach the client. If 5%
-     * of the deadline is longer than this margin, the node uses that instead. Allow enough time for at least one round trip to the
+     * How long before the client's deadline the node gives up on a request, so that the error details still reach the client. The node
+     * uses this margin or 5% of the request's timeout, whichever is longer. Allow enough time for at least one round trip to the
      * farthest client. The margin must be less than half of `timeouts.request_ms`.
      */
     deadline_margin_ms: integer(0, 60_000).default(50),
@@ -362,8 +364,8 @@ export const settings = z.strictObject({
     /** The maximum encoded size of a batch. */
     batch_bytes_max: integer(kib, 64 * mib).default(4 * mib),
     /**
-     * The maximum size of a gRPC message from a client. It must be at least 64 KiB larger than both the largest batch and the largest
-     * value. Each open stream can buffer one message of this size.
+     * The maximum size of a gRPC message from a client. It must exceed both the maximum batch size and the maximum value size by at
+     * least 64 KiB. Each open stream can buffer one message of this size.
      */
     message_bytes_max: integer(64 * kib, 128 * mib).default(5 * mib),
     /**
@@ -372,9 +374,9 @@ export const settings = z.strictObject({
      */
     header_bytes_max: integer(kib, 64 * kib).default(32 * kib),
     /**
-     * The maximum combined number of unfinished TLS handshakes and rejected connections on one port, capped at half of
-     * `limits.connections_max`. When the limit is reached, the node closes the oldest of these connections. Keep in mind that all
-     * clients may reconnect at once after a restart.
+     * The maximum number of connections per port that are either in a TLS handshake or have been rejected but are still open. This
+     * limit is capped at half of `limits.connections_max`. When the limit is reached, the node closes the oldest of these connections.
+     * Keep in mind that all clients may reconnect at once after a restart.
      */
     handshakes_max: integer(1, 100_000).default(500),
     /** How long a TLS handshake can take, and how long a rejected connection stays open. */
@@ -386,8 +388,8 @@ export const settings = z.strictObject({
     /** How long a connection can be idle before the node closes it gracefully. */
     connection_idle_ms: integer(1000, dayMs).default(300_000),
     /**
-     * The maximum age of a connection. The node closes older connections gracefully, which lets load balancers redistribute
-     * clients. Calls in progress have 30 seconds to finish, and the node ends long-lived streams after 15 seconds.
+     * The maximum age of a connection. The node closes older connections gracefully, which lets load balancers redistribute clients.
+     * Once a connection reaches this age, calls in progress have 30 seconds to finish, and long-lived streams end after 15 seconds.
      */
     connection_age_ms: integer(1000, dayMs).default(3_600_000),
     /**
@@ -449,8 +451,8 @@ export const settings = z.strictObject({
   /** The [failure detector](docs/internals/failure-detection.md) computes a suspicion level, phi, that rises while a peer is silent. */
   failure_detector: section({
     /**
-     * The phi value at which a peer becomes suspect. Reads prefer replicas that are not suspect. A phi of 5 means that only one
-     * heartbeat in 100,000 arrives this late.
+     * The phi value at which a peer becomes suspect. Reads prefer replicas that are not suspect. At a phi of 5, there is only a 1 in
+     * 100,000 chance that a healthy peer's heartbeat would be this late.
      */
     suspect_phi: z.number().min(1).max(100).default(5),
     /**
@@ -464,8 +466,8 @@ export const settings = z.strictObject({
      */
     acceptable_pause_ms: integer(10, hourMs).default(2000),
     /**
-     * The minimum standard deviation that the detector assumes for heartbeat intervals. With a lower value, a peer whose heartbeats
-     * are usually very regular can become suspect after only a brief delay.
+     * The minimum standard deviation that the detector assumes for heartbeat intervals. If this value is too low, even a brief delay
+     * can make a peer suspect when its heartbeats are normally very regular.
      */
     deviation_ms_min: integer(1, 60_000).default(100),
     /** The number of heartbeat intervals that the detector remembers for each peer. The default covers about eight minutes. */
@@ -473,14 +475,14 @@ export const settings = z.strictObject({
     /** The timeout for an indirect probe of a suspect peer. Allow at least one and a half round trips. */
     probe_timeout_ms: integer(10, 60_000).default(500),
     /**
-     * How long a peer can stay suspect if other nodes can reach it but this node can't. After that, this node treats the peer as
-     * failed. The value must be at least `failure_detector.probe_timeout_ms`.
+     * How long a peer stays suspect when it is reachable from other nodes but not from this one. After that, this node treats the peer
+     * as failed. The value must be at least `failure_detector.probe_timeout_ms`.
      */
     suspicion_ms: integer(10, hourMs).default(5000),
     /**
      * The number of peers that a node monitors directly. The limit applies only when the cluster has more than twice this many
-     * members. The node relies on other nodes to monitor the remaining peers. A higher value means more heartbeat traffic, but also
-     * more nodes that can detect each failure.
+     * members. The node relies on other nodes to monitor the remaining peers. A higher value increases heartbeat traffic but lets more
+     * nodes detect each failure.
      */
     watched_max: integer(4, 64).default(32),
   }),
@@ -516,7 +518,7 @@ export const settings = z.strictObject({
     age_ms_max: integer(1_000, 30 * dayMs).default(3 * hourMs),
     /**
      * How fast this node replays hints to a replica that has recovered. All of the replica's peers replay their hints at the same
-     * time. A higher rate syncs the replica sooner but leaves less of its disk bandwidth for clients.
+     * time. With a higher rate, the replica catches up sooner but has less disk bandwidth left for clients.
      */
     replay_bytes_per_second: integer(1_024, gib).default(16 * mib),
   }),
@@ -524,8 +526,8 @@ export const settings = z.strictObject({
   /** These settings trade extra read work for lower latency and faster repair. */
   reads: section({
     /**
-     * When a replica takes this many times its usual latency to respond, the coordinator sends a hedged read to an additional
-     * replica. A lower factor reduces tail latency but causes more reads. 0 disables hedging.
+     * The delay before a hedged read, as a multiple of a replica's usual latency. If the replica hasn't responded by then, the
+     * coordinator queries an additional replica. A lower factor reduces tail latency but causes more reads. 0 disables hedging.
      */
     hedge_factor: z.number().min(0).max(100).default(3),
     /** The minimum delay before a hedged read. */
@@ -545,14 +547,14 @@ export const settings = z.strictObject({
      */
     bytes_per_second: integer(kib, 1024 * gib).default(32 * mib),
     /**
-     * The same limit as `background.bytes_per_second`, but measured in keys, which matters when records are small. Merkle tree
-     * rebuilds and scans can read 20 times as many keys. This setting also determines the speed of [membership
-     * changes](docs/operating/growing.md).
+     * Like `background.bytes_per_second`, but measured in keys per second. This limit matters most when records are small. Merkle tree
+     * rebuilds and scans can read keys at 20 times this rate. This setting also determines the speed of
+     * [membership changes](docs/operating/growing.md).
      */
     keys_per_second: integer(1, 100_000_000).default(10_000),
     /**
-     * The fraction of both rate limits that background work can still use when clients saturate the node. If you set it to 1,
-     * background work never slows down.
+     * The fraction of `background.bytes_per_second` and `background.keys_per_second` that background work can still use when clients
+     * saturate the node. If you set it to 1, background work never slows down.
      */
     share_min: z.number().min(0.001).max(1).default(0.05),
   }),
@@ -571,8 +573,8 @@ export const settings = z.strictObject({
      */
     interval_ms: integer(10, dayMs).default(10_000),
     /**
-     * How often the node rebuilds each Merkle tree from disk. A shorter interval finds disk corruption sooner, but each cycle reads all the
-     * data.
+     * How often the node rebuilds each Merkle tree from disk. A shorter interval finds disk corruption sooner, but each rebuild cycle
+     * reads all of the node's data.
      */
     rebuild_interval_ms: integer(1000, 400 * dayMs).default(7 * dayMs),
   }),
@@ -580,10 +582,10 @@ export const settings = z.strictObject({
   /** This setting controls the garbage collection of deleted and expired values. */
   tombstones: section({
     /**
-     * The minimum time that a node keeps a tombstone, not counting time when the node is stopped. A longer grace period uses more
-     * disk space, and a shorter one leaves less time for delayed messages to arrive. The value must be at least
-     * `timeouts.request_ms_max` plus 10 seconds, and at least four times `hints.age_ms_max`. A node that is down for longer than
-     * the grace period can keep its data, because garbage collection in its partitions is paused until it returns.
+     * The minimum time that a node keeps a tombstone, not counting time when the node is stopped. A longer grace period uses more disk
+     * space, while a shorter one leaves less time for delayed messages to arrive. The value must be at least `timeouts.request_ms_max`
+     * plus 10 seconds, and at least four times `hints.age_ms_max`. A node that is down for longer than the grace period can keep its
+     * data, because garbage collection in its partitions is paused until it returns.
      */
     grace_ms: integer(1_000, 400 * dayMs).default(dayMs),
   }),
@@ -592,7 +594,7 @@ export const settings = z.strictObject({
   watch: section({
     /**
      * The amount of memory for the change log. The default holds about a million keys, and the log uses no memory until a client
-     * starts a watch. A client that falls behind by more than the log can hold receives a gap.
+     * starts a watch. If a client falls so far behind that the changes it needs have been evicted, its watch reports a gap.
      */
     log_bytes: integer(mib, 64 * gib).default(64 * mib),
     /** How long the node keeps the change log after the last watch ends. */
@@ -602,7 +604,8 @@ export const settings = z.strictObject({
   /** This setting limits how far a node trusts the clocks of its peers. */
   clock: section({
     /**
-     * If a peer's clock is ahead by more than this amount, the node reports the skew and doesn't advance its own clock to match.
+     * How far a peer's clock can be ahead of this node's clock. Beyond this limit, the node reports the skew and doesn't advance its
+     * own clock to match.
      */
     ahead_ms_max: integer(1, hourMs).default(10_000),
   }),

@@ -23,7 +23,7 @@ export const AccessMode = {
   ACCESS_MODE_OPEN: 1,
   /** ACCESS_MODE_REPORT - Allows every request, but logs and counts the requests that would be rejected if permissions were enforced. */
   ACCESS_MODE_REPORT: 2,
-  /** ACCESS_MODE_ENFORCE - Rejects every request that no grant allows. */
+  /** ACCESS_MODE_ENFORCE - Rejects a request unless a grant allows it. */
   ACCESS_MODE_ENFORCE: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -85,7 +85,7 @@ export const Verb = {
   VERB_WRITE: 2,
   /** VERB_DELETE - Delete keys. */
   VERB_DELETE: 3,
-  /** VERB_INSPECT - View the status of nodes and the records on each replica, without the values. */
+  /** VERB_INSPECT - View node status, and view each replica's records without their values. */
   VERB_INSPECT: 4,
   /** VERB_OPERATE - Start repairs, cancel long-running operations, import records and advance revisions. */
   VERB_OPERATE: 5,
@@ -175,8 +175,8 @@ export interface Grant {
 /** A named set of permissions. */
 export interface Role {
   /**
-   * The name of the role: 1 to 64 characters from `a-z`, `A-Z`, `0-9`, `_`, `.` and `-`. Every cluster has the role
-   * `admin`, which allows everything and can't be changed.
+   * The name of the role: 1 to 64 characters from `a-z`, `A-Z`, `0-9`, `_`, `.` and `-`. Every cluster has a built-in
+   * `admin` role, which grants all permissions and can't be changed.
    */
   name: string;
   /** The role's grants. A role can have up to 32 grants. */
@@ -186,7 +186,7 @@ export interface Role {
 /** A named caller, such as an application or a person. */
 export interface Identity {
   /**
-   * The name of the identity: 1 to 128 printable ASCII characters without spaces. The identity `anonymous` represents
+   * The name of the identity: 1 to 128 printable ASCII characters without spaces. The `anonymous` identity represents
    * all unrecognized callers.
    */
   name: string;
@@ -215,7 +215,7 @@ export interface Quota {
   bytesPerSecond: number;
 }
 
-/** Limits on the combined use of one bucket by all callers. */
+/** The usage limits of one bucket, shared by all callers. */
 export interface BucketQuota {
   /** The name of the bucket. */
   bucket: string;
@@ -231,7 +231,7 @@ export interface BucketQuota {
   storedBytes: number;
 }
 
-/** The description of an access token, without its secret. */
+/** Information about an access token, not including its secret. */
 export interface AccessToken {
   /** The ID of the token: 12 hexadecimal digits. The full token has the form `kindred_ID_SECRET`. */
   id: string;
@@ -1783,9 +1783,9 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
  * Manages identities, roles, access tokens and quotas in a running cluster. The `kindred access` and `kindred token`
  * commands call these methods.
  *
- * A new cluster allows every caller to do everything. Callers authenticate with an access token or a client
- * certificate. When permissions are enforced, an unrecognized caller gets `UNAUTHENTICATED`. A caller that lacks a
- * permission gets `PERMISSION_DENIED`, with the permission in `ErrorDetail.field`.
+ * In a new cluster, all callers have full access. Callers authenticate with an access token or a client certificate.
+ * When permissions are enforced, an unrecognized caller gets `UNAUTHENTICATED`. A caller that lacks a permission gets
+ * `PERMISSION_DENIED`, with the missing permission in `ErrorDetail.field`.
  */
 export type AccessServiceDefinition = typeof AccessServiceDefinition;
 export const AccessServiceDefinition = {

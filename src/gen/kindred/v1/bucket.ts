@@ -117,7 +117,7 @@ export interface Bucket {
   conflictPolicy: ConflictPolicy;
   /** How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`. */
   defaultBlindWrite: BlindWrite;
-  /** The number of siblings that a key must have before the node logs warnings about it. Default: 25. */
+  /** The sibling count at which the node starts logging warnings about a key. Default: 25. */
   warnSiblings: number;
   /**
    * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
@@ -134,7 +134,7 @@ export interface Bucket {
 
 /** A request for one bucket. */
 export interface GetBucketRequest {
-  /** The name of the bucket. Default: the bucket `default`. */
+  /** The name of the bucket. Default: the `default` bucket. */
   name: string;
 }
 

@@ -13,7 +13,7 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/cluster.proto";
 
-/** The phases of a membership change. They are transparent to clients. */
+/** The phases of a membership change. All phases are transparent to clients. */
 export const ChangeStep = {
   /** CHANGE_STEP_UNSPECIFIED - No change is in progress. */
   CHANGE_STEP_UNSPECIFIED: 0,
@@ -148,8 +148,8 @@ export function memberStateToJSON(object: MemberState): string {
 }
 
 /**
- * A request to plan a membership change. You must specify a node in at least one of `add`, `remove`, `replace`,
- * `weights` and `zones`.
+ * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must be
+ * non-empty.
  */
 export interface PlanChangeRequest {
   /** The IDs of waiting nodes to add. */
@@ -232,7 +232,7 @@ export interface ApplyChangeRequest {
 
 /** The result of starting a membership change. */
 export interface ApplyChangeResponse {
-  /** The map version that starts the change. */
+  /** The map version in which the change starts. */
   mapNumber: number;
 }
 
@@ -244,7 +244,7 @@ export interface AbortChangeRequest {
 
 /** The result of starting a rollback. */
 export interface AbortChangeResponse {
-  /** The map version that rolls back the change. */
+  /** The map version in which the change is rolled back. */
   mapNumber: number;
 }
 
@@ -259,7 +259,7 @@ export interface RecoverClusterRequest {
   confirm: string;
 }
 
-/** The result of a recovery. The counts describe the buckets with the lowest replication factor. */
+/** The result of a recovery. The partition counts apply to the buckets with the lowest replication factor. */
 export interface RecoverClusterResponse {
   /** The map version that the recovery created. It is much higher than the previous version. */
   mapNumber: number;
@@ -294,15 +294,15 @@ export interface ClusterStatus {
   /** The members and the waiting nodes, sorted by ID. */
   members: ClusterMember[];
   /**
-   * The latest change that the responding node has seen, even if it has ended. It is unset if the node has seen no
-   * change since it started.
+   * The latest change that the responding node has seen, even if it has ended. It is unset if the node hasn't seen any
+   * change since startup.
    */
   change:
     | ClusterChange
     | undefined;
   /**
-   * The reasons that the change is waiting, with one sentence for each reason. The list is empty if no change is in
-   * progress or the next phase is ready to start.
+   * What the change is waiting for. Each entry is one sentence. The list is empty if no change is in progress or the
+   * next phase is ready to start.
    */
   waitsFor: string[];
   /** Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet. */
@@ -340,11 +340,11 @@ export interface MemberProgress {
   done: boolean;
   /** The number of partitions that the node must copy or transfer. */
   partitions: number;
-  /** The number of those partitions that are finished. */
+  /** The number of partitions that the node has finished copying or transferring. */
   partitionsDone: number;
   /** The number of records that the node has copied or transferred in this change. */
   records: number;
-  /** The size of those records in bytes. */
+  /** The total size of the copied or transferred records, in bytes. */
   bytes: number;
 }
 
@@ -453,7 +453,7 @@ export interface CreateBucketRequest_SettingsEntry {
   value: string;
 }
 
-/** The result of creating a bucket, which is now ready for use. */
+/** The result of creating a bucket. The bucket is ready to use. */
 export interface CreateBucketResponse {
   /** The map version that includes the bucket. */
   mapNumber: number;
@@ -476,7 +476,7 @@ export interface UpdateBucketRequest_SettingsEntry {
   value: string;
 }
 
-/** The result of changing a bucket's settings, which are now in effect. */
+/** The result of changing a bucket's settings. The new settings are already in effect. */
 export interface UpdateBucketResponse {
   /** The map version that includes the new settings. */
   mapNumber: number;
@@ -489,13 +489,13 @@ export interface UpdateBucketResponse {
 
 /** A request to delete a bucket. */
 export interface DeleteBucketRequest {
-  /** The name of the bucket. Required. The bucket `default` can't be deleted. */
+  /** The name of the bucket. Required. The `default` bucket can't be deleted. */
   name: string;
 }
 
 /** The result of deleting a bucket. The members remove its keys in the background. */
 export interface DeleteBucketResponse {
-  /** The map version that removes the bucket. */
+  /** The map version in which the bucket was removed. */
   mapNumber: number;
 }
 
@@ -519,7 +519,7 @@ export interface ExportConfigurationResponse {
 
 /** A request to skip the revisions that another cluster has used. */
 export interface AdvanceRevisionsRequest {
-  /** The bucket that you are about to restore. It doesn't have to exist yet. Default: the bucket `default`. */
+  /** The bucket that you are about to restore. It doesn't have to exist yet. Default: the `default` bucket. */
   bucket: string;
   /**
    * The highest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
@@ -3807,9 +3807,9 @@ export const AdvanceRevisionsResponse: MessageFns<AdvanceRevisionsResponse> = {
  * first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
  * bucket` commands call these methods.
  *
- * A request that can never succeed fails with `INVALID_ARGUMENT`. A request that the cluster can't execute in its
+ * A request that can never succeed fails with `INVALID_ARGUMENT`. A request that isn't possible in the cluster's
  * current state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails
- * with `ABORTED`, which means that the change may still start. The error message explains what to do.
+ * with `ABORTED`. In that case, the change may still start. The error message explains what to do.
  */
 export type ClusterServiceDefinition = typeof ClusterServiceDefinition;
 export const ClusterServiceDefinition = {
@@ -3911,10 +3911,10 @@ export const ClusterServiceDefinition = {
       options: {},
     },
     /**
-     * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
-     * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
-     * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
-     * an unknown outcome. Requires the `operate` permission for the bucket.
+     * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
+     * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
+     * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
+     * end with an unknown outcome. Requires the `operate` permission for the bucket.
      */
     advanceRevisions: {
       name: "AdvanceRevisions",
@@ -3987,10 +3987,10 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ExportConfigurationResponse>>;
   /**
-   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
-   * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
-   * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
-   * an unknown outcome. Requires the `operate` permission for the bucket.
+   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
+   * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
+   * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
+   * end with an unknown outcome. Requires the `operate` permission for the bucket.
    */
   advanceRevisions(
     request: AdvanceRevisionsRequest,
@@ -4058,10 +4058,10 @@ export interface ClusterServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): Promise<ExportConfigurationResponse>;
   /**
-   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those in the cluster
-   * where a backup was taken. Call this method before you restore a linearizable bucket, even an empty one. The call is
-   * safe to retry. It causes all linearizable buckets to elect new leaders, so writes that are in flight may end with
-   * an unknown outcome. Requires the `operate` permission for the bucket.
+   * Ensures that all future revisions and fencing tokens of linearizable keys are greater than those issued by the
+   * cluster that a backup came from. Call this method before you restore a linearizable bucket, even an empty one. The
+   * call is safe to retry. It triggers leader elections in all linearizable buckets, so writes that are in flight may
+   * end with an unknown outcome. Requires the `operate` permission for the bucket.
    */
   advanceRevisions(
     request: DeepPartial<AdvanceRevisionsRequest>,

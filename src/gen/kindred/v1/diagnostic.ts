@@ -29,7 +29,10 @@ export interface InspectKeyRequest {
 export interface InspectKeyResponse {
   /** One view for each replica, in preference order, including replicas that didn't respond. */
   replicas: ReplicaView[];
-  /** The result of merging all views. This is what a read at `ALL` would return, plus deletions and expired versions. */
+  /**
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
+   */
   merged: Version[];
   /** A human-readable summary of one or two sentences. */
   explanation: string;
@@ -70,7 +73,10 @@ export interface GetNodeStatusResponse {
   node:
     | Node
     | undefined;
-  /** The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more. */
+  /**
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
+   */
   gauges: { [key: string]: number };
   /**
    * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
@@ -148,8 +154,8 @@ export interface MeasureDivergenceResponse {
     | Duration
     | undefined;
   /**
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty but `unknown` is greater than
-   * 0, the call ran out of time before it could query the remaining keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    */
   unansweredBy: string[];
 }

@@ -57,9 +57,9 @@ export interface ExportedRecord {
     | Key
     | undefined;
   /**
-   * The vector clock of all writes that the record has seen. This field is required, because without it, versions that
-   * were replaced could reappear. An entry with the counter 9007199254740991 covers all writes in its epoch and in
-   * earlier epochs.
+   * The vector clock of all writes that the record has seen. This field is required because it prevents replaced
+   * versions from reappearing. An entry whose counter is 9007199254740991 covers all writes in its epoch and in earlier
+   * epochs.
    */
   clock:
     | VectorClock
@@ -80,8 +80,8 @@ export interface ExportedVersion {
   /** The 16-byte request ID of the write. It is empty if the write had none. */
   requestId: Uint8Array;
   /**
-   * The complete internal state of a CRDT. An import uses this state, and rejects the record if `version` doesn't match
-   * it. This field is empty if the version is not a CRDT.
+   * The complete internal state of a CRDT. An import uses this state, and rejects the record if the state doesn't match
+   * `version`. This field is empty if the version is not a CRDT.
    */
   mergeState: Uint8Array;
 }
@@ -874,7 +874,7 @@ export const ExportServiceDefinition = {
      * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
      * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
      *
-     * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+     * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
      * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
      * reached a quorum.
      */
@@ -887,8 +887,8 @@ export const ExportServiceDefinition = {
       options: {},
     },
     /**
-     * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
-     * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+     * Merges records into the stored data in the same way that a repair does, using the bucket's default write
+     * consistency level. It is safe to import a record twice, or to run an import while clients are writing. Writes that
      * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
      */
     import: {
@@ -907,7 +907,7 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
    * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
    *
-   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+   * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
    * reached a quorum.
    */
@@ -916,8 +916,8 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<ExportResponse>>;
   /**
-   * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
-   * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+   * Merges records into the stored data in the same way that a repair does, using the bucket's default write
+   * consistency level. It is safe to import a record twice, or to run an import while clients are writing. Writes that
    * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(
@@ -931,14 +931,14 @@ export interface ExportServiceClient<CallOptionsExt = {}> {
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
    * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
    *
-   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: a key that is
+   * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
    * reached a quorum.
    */
   export(request: DeepPartial<ExportRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ExportResponse>;
   /**
-   * Merges records into the stored data in the same way that a repair does, using the bucket's default consistency
-   * level for writes. It is safe to import a record twice, or to run an import while clients are writing. Writes that
+   * Merges records into the stored data in the same way that a repair does, using the bucket's default write
+   * consistency level. It is safe to import a record twice, or to run an import while clients are writing. Writes that
    * were made after the export are preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(

@@ -63,8 +63,8 @@ export interface GetResponse {
     | ReadReport
     | undefined;
   /**
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted and re-created. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    */
   revision?: number | undefined;
 }
@@ -179,8 +179,8 @@ export interface PutRequest {
     | //
     /**
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * expiration time applies. If any of those values has no expiration time, or if the write replaces nothing, the new
-     * version never expires. If you set this field, it must be true.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
     | undefined;
@@ -211,8 +211,8 @@ export interface Condition {
     | //
     /**
      * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
-     * never written. If the key was absent when you read it, use `absent` instead, because garbage collection of
-     * tombstones can change the revision of an absent key without any write.
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      */
     { $case: "revision"; value: number }
     | //
@@ -227,14 +227,14 @@ export interface Condition {
 /** The result of a put. */
 export interface PutResponse {
   /**
-   * Whether the value was stored, set only in linearizable buckets. False means that the condition was not met and
-   * nothing was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    */
   applied?:
     | boolean
     | undefined;
   /**
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
    * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
    * not applied, the context covers the current state.
    */
@@ -256,9 +256,9 @@ export interface PutResponse {
    * after this write. Other replicas may have more versions.
    *
    * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
-   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-   * resolve the conflict. A count of 0 means that the number is unknown. This happens if you retry a write that has
-   * since been replaced, or if the write has so far been stored only as hints.
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+   * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+   * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
    */
   versionsHeld: number;
   /**
@@ -304,7 +304,7 @@ export interface DeleteRequest {
     | boolean
     | undefined;
   /**
-   * Whether to timestamp the deletion just after the versions that `context` covers, in a last-write-wins bucket. Any
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
    * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
    * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    */
@@ -407,13 +407,14 @@ export interface UpdateRequest {
   changes: Change[];
   /**
    * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
-   * affects only the updates that the context covers. If a counter has changed since that response, it is not removed.
-   * Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
+   * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+   * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    */
   context: Uint8Array;
   /**
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    */
   ttl:
     | Duration
@@ -422,16 +423,17 @@ export interface UpdateRequest {
    * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
    * set `retry` on every attempt after the first.
    *
-   * The update can still be applied twice if only one replica received the first attempt. This happens when that
-   * replica is unreachable, has forgotten the attempt, or is still storing it. A replica stores the request IDs of a
-   * key's last 32 updates with the value, and keeps additional IDs in memory for ten minutes.
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    */
   options: WriteOptions | undefined;
 }
 
 /**
- * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
- * change two separate fields.
+ * One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+ * affect two separate fields.
  */
 export interface Change {
   /**
@@ -442,7 +444,7 @@ export interface Change {
   /** The change to make. Required. Every change except `remove` creates the field if it doesn't exist. */
   change:
     | //
-    /** Adds this amount to a counter. A negative amount subtracts. */
+    /** Adds this amount to a counter. Use a negative amount to decrement the counter. */
     { $case: "count"; value: string }
     | //
     /** Adds this amount to a grow-only counter. */
@@ -467,7 +469,7 @@ export interface Change {
     { $case: "onceSet"; value: SetChange }
     | //
     /**
-     * Removes everything under `path`, which is required for this change. A concurrent change takes precedence over the
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
      * removal. If you set this field, it must be true.
      */
     { $case: "remove"; value: boolean }
@@ -484,16 +486,15 @@ export interface Change {
  * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
  * has no effect, no matter when it arrives or which node receives it.
  *
- * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the total in
- * the next call determines whether the failed increments count. Any amount that you leave out of that total is not
- * counted.
+ * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+ * whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
  */
 export interface RunningTotal {
   /**
-   * The ID that identifies this client to the counter. To get an ID, send a first call with this field empty and no
-   * sequence number. That call adds nothing and returns the ID in `UpdateResponse.writer_id`. A counter remembers 4,096
-   * clients, and evicts the one that has been idle the longest when it needs room. A call from an evicted client fails
-   * with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+   * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+   * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+   * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+   * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    */
   writerId: Uint8Array;
   /**
@@ -590,7 +591,7 @@ export interface BatchWriteRequest {
    */
   mutations: Mutation[];
   /**
-   * The write options for items that don't specify their own. A `request_id` in these options applies to the whole
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
    * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
    * the batch as long as you don't change it.
    */
@@ -622,8 +623,8 @@ export interface BatchWriteResponse {
 /** A group of operations sent on a pipeline. */
 export interface PipelineRequest {
   /**
-   * A list of up to 1,000 operations. The message can be at most 4 MiB. The server may group the results differently
-   * from the operations.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    */
   operations: Operation[];
 }
@@ -726,9 +727,9 @@ export const GetWriteOutcomeResponse_Outcome = {
   /** OUTCOME_APPLIED - The write was applied. */
   OUTCOME_APPLIED: 1,
   /**
-   * OUTCOME_NOT_SEEN - None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-   * later write. If you queried at `ALL` and the key has not been written since, you can conclude that the write was
-   * not applied.
+   * OUTCOME_NOT_SEEN - None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+   * replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+   * the write was not applied.
    */
   OUTCOME_NOT_SEEN: 2,
   UNRECOGNIZED: -1,
@@ -785,7 +786,7 @@ export interface ScanRequest {
   /** What to return for each key. Default: `CONTENT_KEYS`. */
   content: ScanRequest_Content;
   /**
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    */
   options:
@@ -4938,7 +4939,7 @@ export const ScanProgress: MessageFns<ScanProgress> = {
  *
  * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
  * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
- * detail reaches the client.
+ * details reach the client.
  */
 export type KeyValueServiceDefinition = typeof KeyValueServiceDefinition;
 export const KeyValueServiceDefinition = {
@@ -5034,9 +5035,9 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. Keys in
-     * a key group are returned in byte order. All other keys are returned in no particular order. A scan is not a
-     * snapshot: a key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      */
     scan: {
       name: "Scan",
@@ -5101,9 +5102,9 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<PipelineResponse>>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. Keys in
-   * a key group are returned in byte order. All other keys are returned in no particular order. A scan is not a
-   * snapshot: a key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+   * a key that is written during the scan may or may not be included.
    */
   scan(
     request: ScanRequest,
@@ -5159,9 +5160,9 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<PipelineResponse>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. Keys in
-   * a key group are returned in byte order. All other keys are returned in no particular order. A scan is not a
-   * snapshot: a key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+   * a key that is written during the scan may or may not be included.
    */
   scan(request: DeepPartial<ScanRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ScanResponse>;
   /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */

@@ -37,8 +37,8 @@ export interface StartDeleteRequest {
     | KeyRange
     | undefined;
   /**
-   * Confirms that you want to delete the keys of an entire bucket. It must be true if the range has no group, prefix,
-   * start or end. An empty group is treated as no group. Default: false.
+   * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+   * or end. An empty group is treated as no group. Default: false.
    */
   wholeBucket: boolean;
   /** Whether to count the keys without deleting them. Default: false. */
@@ -85,7 +85,7 @@ export interface LongRunning {
    * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
-   * changed while it ran or that had too few available replicas. Run the deletion again to remove those keys.
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    */
   counters: { [key: string]: number };
   /** Why the operation failed. It is unset unless the operation failed. */
@@ -1574,8 +1574,8 @@ export const WatchOperationResponse: MessageFns<WatchOperationResponse> = {
 };
 
 /**
- * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
- * until it stops.
+ * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+ * operations, which is lost when the node stops.
  */
 export type OperationServiceDefinition = typeof OperationServiceDefinition;
 export const OperationServiceDefinition = {
@@ -1585,7 +1585,7 @@ export const OperationServiceDefinition = {
     /**
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
      * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-     * a dry run counts as a repair. If one is already running, the call fails with `FAILED_PRECONDITION`
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
      * (`OPERATION_RUNNING`).
      */
     startRepair: {
@@ -1598,8 +1598,8 @@ export const OperationServiceDefinition = {
     },
     /**
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If one is already
-     * running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startDelete: {
       name: "StartDelete",
@@ -1618,7 +1618,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns the operations that the node remembers, newest first. */
+    /** Returns the operations in the node's history, newest first. */
     listOperations: {
       name: "ListOperations",
       requestType: ListOperationsRequest as typeof ListOperationsRequest,
@@ -1637,8 +1637,9 @@ export const OperationServiceDefinition = {
       options: {},
     },
     /**
-     * Streams the state of an operation. The server sends the state immediately, whenever the operation makes progress,
-     * and when the operation ends. It then closes the stream.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      */
     watchOperation: {
       name: "WatchOperation",
@@ -1655,7 +1656,7 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   /**
    * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
    * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-   * a dry run counts as a repair. If one is already running, the call fails with `FAILED_PRECONDITION`
+   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
    * (`OPERATION_RUNNING`).
    */
   startRepair(
@@ -1664,8 +1665,8 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<StartRepairResponse>>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If one is already
-   * running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: StartDeleteRequest,
@@ -1676,7 +1677,7 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetOperationResponse>>;
-  /** Returns the operations that the node remembers, newest first. */
+  /** Returns the operations in the node's history, newest first. */
   listOperations(
     request: ListOperationsRequest,
     context: CallContext & CallContextExt,
@@ -1687,8 +1688,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CancelOperationResponse>>;
   /**
-   * Streams the state of an operation. The server sends the state immediately, whenever the operation makes progress,
-   * and when the operation ends. It then closes the stream.
+   * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+   * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+   * stream.
    */
   watchOperation(
     request: WatchOperationRequest,
@@ -1700,7 +1702,7 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   /**
    * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
    * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
-   * a dry run counts as a repair. If one is already running, the call fails with `FAILED_PRECONDITION`
+   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
    * (`OPERATION_RUNNING`).
    */
   startRepair(
@@ -1709,8 +1711,8 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   ): Promise<StartRepairResponse>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If one is already
-   * running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: DeepPartial<StartDeleteRequest>,
@@ -1721,7 +1723,7 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetOperationResponse>;
-  /** Returns the operations that the node remembers, newest first. */
+  /** Returns the operations in the node's history, newest first. */
   listOperations(
     request: DeepPartial<ListOperationsRequest>,
     options?: CallOptions & CallOptionsExt,
@@ -1732,8 +1734,9 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): Promise<CancelOperationResponse>;
   /**
-   * Streams the state of an operation. The server sends the state immediately, whenever the operation makes progress,
-   * and when the operation ends. It then closes the stream.
+   * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+   * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+   * stream.
    */
   watchOperation(
     request: DeepPartial<WatchOperationRequest>,

@@ -17,7 +17,7 @@ export const protobufFileName = "kindred/v1/topology.proto";
 
 /**
  * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
- * are stored. It never changes which nodes are the replicas of a key.
+ * are stored. The state never affects which nodes are a key's replicas.
  */
 export const NodeState = {
   /** NODE_STATE_UNSPECIFIED - Never sent. */
@@ -95,8 +95,9 @@ export interface Node {
   state: NodeState;
   /**
    * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
-   * still arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The
-   * maximum is 1,000. The level is 0 for the responding node itself and for nodes that it doesn't monitor directly.
+   * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+   * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+   * that it doesn't monitor directly.
    */
   phi: number;
   /**
@@ -117,8 +118,8 @@ export interface Node {
   /** The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet. */
   version: string;
   /**
-   * When the node came up. For any node other than the responding node, this is the time since which the two nodes have
-   * been in continuous contact. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    */
   upSince:
     | Timestamp
@@ -148,8 +149,8 @@ export interface Topology {
   epoch: number;
   /**
    * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
-   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input is the bucket name,
-   * a byte with the value 1, the length of the group as one byte, and the group.
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    */
   hash: string;
   /** All nodes, sorted by ID. */
@@ -212,8 +213,8 @@ export interface ReplicaPlace {
 /** A request for the placement table of one bucket. */
 export interface GetPlacementRequest {
   /**
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    */
   bucket: string;
 }
@@ -228,8 +229,8 @@ export interface GetPlacementResponse {
    */
   hash: string;
   /**
-   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-   * partitions is 2 to this power.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+   * 2^`partition_bits` partitions.
    */
   partitionBits: number;
   /** The replication factor (N), at least 1. */

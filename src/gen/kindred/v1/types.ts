@@ -30,8 +30,8 @@ export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_UNSPECIFIED - Uses `Bucket.default_read` or `Bucket.default_write`. */
   CONSISTENCY_LEVEL_UNSPECIFIED: 0,
   /**
-   * CONSISTENCY_LEVEL_ANY - One replica, or one hint that another node has stored durably for an unavailable replica. This level is valid only
-   * for writes. A read at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * CONSISTENCY_LEVEL_ANY - One replica, or one node that durably stores a hint for an unavailable replica. This level is valid only for
+   * writes. A read at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    */
   CONSISTENCY_LEVEL_ANY: 1,
   /** CONSISTENCY_LEVEL_ONE - One replica. */
@@ -350,9 +350,9 @@ export const Handoff = {
   /** HANDOFF_STRICT - Only replicas count. This guarantees that a `QUORUM` read sees an earlier `QUORUM` write. */
   HANDOFF_STRICT: 1,
   /**
-   * HANDOFF_SLOPPY - A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
-   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
-   * are replayed.
+   * HANDOFF_SLOPPY - A fallback node counts in place of an unavailable replica once it has durably stored a hint. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss those writes until
+   * the hints are replayed.
    */
   HANDOFF_SLOPPY: 2,
   UNRECOGNIZED: -1,
@@ -450,9 +450,9 @@ export const ErrorReason = {
   /** ERROR_REASON_REQUEST_ID_REUSED - `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_REQUEST_ID_REUSED: 9,
   /**
-   * ERROR_REASON_TOO_LARGE - The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
-   * `RESOURCE_EXHAUSTED` instead if the stored record, including all its siblings, would exceed 8 MiB, or if a CRDT
-   * would have more members and fields than the configuration allows.
+   * ERROR_REASON_TOO_LARGE - The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. However, the code is
+   * `RESOURCE_EXHAUSTED` if the stored record, including all its siblings, would exceed 8 MiB. That code is also used
+   * if a CRDT would exceed the configured limit on members and fields.
    */
   ERROR_REASON_TOO_LARGE: 10,
   /** ERROR_REASON_NODE_OVERLOADED - The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`. */
@@ -494,7 +494,7 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_UNKNOWN: 26,
   /**
-   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and allows only one at a time. Wait for that operation to
+   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
    * finish, or cancel it. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
@@ -760,7 +760,7 @@ export function writeOutcomeToJSON(object: WriteOutcome): string {
 export interface Key {
   /**
    * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
-   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    */
   bucket: string;
   /** The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set. */
@@ -783,15 +783,15 @@ export interface Key {
   groupKey?: Uint8Array | undefined;
 }
 
-/** A set of keys in one bucket. A key is in the range if it satisfies every bound that is set. */
+/** A set of keys in one bucket. A key is in the range if it satisfies all the bounds that you set. */
 export interface KeyRange {
-  /** The name of the bucket. Default: the bucket `default`. */
+  /** The name of the bucket. Default: the `default` bucket. */
   bucket: string;
   /**
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range contains only keys without a group. If it is unset and
-   * you set no bounds, the range contains every key in the bucket. If it is unset and you set a bound, the range
-   * contains only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    */
   group?:
     | Uint8Array
@@ -833,8 +833,8 @@ export interface Dot {
   /** The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID. */
   replica: number;
   /**
-   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-   * writes to this key.
+   * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+   * earlier writes to this key.
    */
   epoch: number;
   /** The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps. */
@@ -890,8 +890,8 @@ export interface Version {
     | undefined;
   /**
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational, except that Kindred uses it to resolve last-write-wins conflicts. It
-   * never overrides the causal order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    */
   writtenAt:
     | Timestamp
@@ -1017,17 +1017,17 @@ export interface WriteOptions {
   durability: Durability;
   /**
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-   * takes effect only once, no matter how often you send it or which nodes receive it. This protection lasts as long as
-   * the version that the write created exists, and for a short time afterward. If you reuse the ID for a different
-   * write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write
-   * may be applied twice.
+   * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+   * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+   * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+   * applied twice.
    */
   requestId: Uint8Array;
   /**
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
    * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
-   * for each linearizable key. If a retry is so old that Kindred can't distinguish it from a new write, the call fails
-   * with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    */
   retry?: boolean | undefined;
 }
@@ -1036,7 +1036,7 @@ export interface WriteOptions {
 export interface ReadReport {
   /**
    * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
-   * `ReadOptions.fallback`. It is unspecified if the request specified an explicit number of replicas.
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
   /** The number of replicas that were queried. */
@@ -1057,7 +1057,7 @@ export interface ReadReport {
 export interface WriteReport {
   /**
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * specified an explicit number of replicas.
+   * asked for an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
   /** The number of replicas that had acknowledged the write. */
@@ -1081,8 +1081,8 @@ export interface WriteReport {
 }
 
 /**
- * Structured information about a failure. For a failed call, it is in `google.rpc.Status.details`, in the
- * `grpc-status-details-bin` trailer. For a failed item in a batch or a pipeline, it is in `ItemStatus.detail`.
+ * Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
+ * `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
  */
 export interface ErrorDetail {
   /** The cause of the failure. */
@@ -1095,8 +1095,8 @@ export interface ErrorDetail {
    */
   safeToRetry: boolean;
   /**
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    */
   retryAfter:
     | Duration
@@ -1117,8 +1117,8 @@ export interface ErrorDetail {
    */
   context: Uint8Array;
   /**
-   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set if the code is
-   * `INVALID_ARGUMENT`, or if the code is `RESOURCE_EXHAUSTED` because a limit was exceeded. If the code is
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
    * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
    * empty.
    */

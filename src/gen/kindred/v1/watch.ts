@@ -54,30 +54,30 @@ export interface WatchResponse {
    */
   changes: KeyChange[];
   /**
-   * Whether changes before this message may have been missed. If you set `include_current`, the server then resends all
-   * existing keys. Any key that it has not resent by the time `synced` is true no longer exists. If you didn't set
-   * `include_current`, wait for `synced` and then read the watched keys yourself.
+   * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+   * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+   * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
    */
   gap: boolean;
   /**
-   * Whether the watch has caught up. It is true in one message after the watch starts, and in one message after every
-   * gap. If you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it
-   * means that you can read the keys at `QUORUM` without missing anything: each earlier write is either reflected in
-   * those reads or sent by the watch.
+   * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+   * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+   * reads or is delivered by the watch.
    */
   synced: boolean;
   /**
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has either been
-   * sent or was made before the watch started. The time is usually 10 to 20 seconds in the past, and falls further
-   * behind while a replica is unreachable. It is unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    */
   completeUntil:
     | Timestamp
     | undefined;
   /**
    * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
-   * retain the changes that follow it, which depends on the `watch` section of the configuration. If the token is too
-   * old, the resumed watch starts with a gap.
+   * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+   * too old, the resumed watch starts with a gap.
    */
   resumeToken: Uint8Array;
 }
@@ -519,7 +519,7 @@ export const WatchServiceDefinition = {
     /**
      * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
      * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
-     * `UNAVAILABLE`. Use the last resume token to resume the watch through another node.
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      */
     watch: {
       name: "Watch",
@@ -536,7 +536,7 @@ export interface WatchServiceImplementation<CallContextExt = {}> {
   /**
    * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
    * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
-   * `UNAVAILABLE`. Use the last resume token to resume the watch through another node.
+   * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
    */
   watch(
     request: WatchRequest,
@@ -548,7 +548,7 @@ export interface WatchServiceClient<CallOptionsExt = {}> {
   /**
    * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
    * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
-   * `UNAVAILABLE`. Use the last resume token to resume the watch through another node.
+   * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
    */
   watch(request: DeepPartial<WatchRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<WatchResponse>;
 }
