@@ -374,7 +374,7 @@ export const settings = z.strictObject({
      */
     header_bytes_max: integer(kib, 64 * kib).default(32 * kib),
     /**
-     * The maximum number of connections per port that are either in a TLS handshake or have been rejected but are still open. This
+     * The maximum number of connections on the client port that are either in a TLS handshake or have been rejected but are still open. This
      * limit is capped at half of `limits.connections_max`. When the limit is reached, the node closes the oldest of these connections.
      * Keep in mind that all clients may reconnect at once after a restart.
      */
