@@ -97,7 +97,7 @@ export class BackgroundWork implements BackgroundService {
     return this.#governor.load;
   }
 
-  /** The earliest monotonic time at which a message that is read now could have arrived. */
+  /** The earliest monotonic time at which a message that is being read now could have reached this node. */
   get arrivedMs(): number {
     const nowMs = this.#deps.env.clock.monotonicMs();
     return this.#timer === undefined ? nowMs : this.#arrival.earliest(nowMs);

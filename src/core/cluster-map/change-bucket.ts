@@ -1,7 +1,7 @@
 /**
  * Creates, updates and deletes buckets. An update that moves no keys needs only one new map. During a membership change, such an
- * update applies to both arrangements. It is rejected in the joint phase, because a new map would restart the anti-entropy
- * exchanges. Changing the replication factor moves keys, so it goes through all three phases (change-steps.ts).
+ * update applies to both the old and the new arrangement. Updates are rejected in the joint phase, because a new map would restart
+ * anti-entropy. Changing the replication factor moves keys, so it goes through all three phases (change-steps.ts).
  */
 
 import { grouped } from '../coordinator/failure.ts';

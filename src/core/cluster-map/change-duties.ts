@@ -34,10 +34,10 @@ export function planCopy(
 }
 
 /**
- * Returns true if the member must raise its epoch floor before copying, because it may have written some of the incoming keys when
- * it was last their replica. Without a higher floor, it would have to open a new epoch for each key, and all replicas would have to
- * store that entry. The floor rises only once per change, because each increase adds a clock entry to every key that the member
- * writes afterward.
+ * Returns true if the member must raise its epoch floor before copying. The member may have been a replica of the incoming keys
+ * before, and may have written some of them. Without a higher floor, it would have to open a new epoch for each key, and every
+ * replica would have to store an extra clock entry for that epoch. The floor rises only once per change, because each increase adds
+ * a clock entry to every key that the member writes afterward.
  */
 export function mustRaiseEpochFloor({ missing, isEpochFloorRaised }: CopyPlan): boolean {
   return missing.size > 0 && !isEpochFloorRaised;
@@ -57,10 +57,10 @@ export function mustCompare(
 }
 
 /**
- * Returns true if a member must drop the records that it doesn't own under `next` before adopting that map. A member that skips
- * maps may have missed the end of a change, because it was declared lost or its disk was restored. Keeping those records could
- * resurrect deleted values if the member later regains their keys. If `next` is in the cleanup phase, the member must transfer the
- * records before it drops them.
+ * Returns true if a member must drop its unowned records before it adopts the map `next`. A member that was declared lost or
+ * restored from a backup can skip maps, and so miss the cleanup phase of a change. Its leftover records could resurrect deleted
+ * values if it later regains their keys. Returns false if `next` is itself in the cleanup phase, because the member must then
+ * transfer the records before dropping them.
  */
 export function mustDropBeforeAdopting(
   next: Pick<ClusterMap, 'number' | 'change'>,

@@ -3,8 +3,8 @@
  *   no change -> `copy` -> `both` (joint) -> `tidy` (cleanup) -> no change
  *
  * The joint phase needs both replica sets for every request, so it falls back to the copy phase if a member is down. An abort is a
- * cleanup phase that keeps the current replicas. Even an abort from the copy phase needs a cleanup, because members must drop the
- * records that they copied before tombstones for those keys can be garbage-collected.
+ * cleanup phase that keeps the current replicas. Even an abort from the copy phase needs a cleanup, because tombstones can't be
+ * garbage-collected until members have dropped the records that they copied.
  */
 
 import { assert } from '../assert.ts';
@@ -83,7 +83,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   const { step, other } = change;
   const needed = neededMembers(map, reports);
   const waits: string[] = [];
-  // In the copy phase, only the target's members have work to do. The others must be up, because the joint phase needs them.
+  // In the copy phase, only members of the target arrangement have work to do. The rest must still be up for the joint phase.
   const busy = new Set(step === 'copy' ? other.members.map(({ id }) => id) : needed);
   for (const node of needed) {
     const report = reports.get(node);

@@ -45,13 +45,13 @@ export interface VoterEntry {
 }
 
 /**
- * The store that casts a member's vote on linearizable keys. Any other store of that member lacks this store's promises and
- * accepted writes, so it can't vote until a map names it.
+ * The store that casts a member's vote on linearizable keys. If the member gets a new store, the new store lacks the old one's
+ * Paxos promises and accepted writes. It therefore can't vote until a cluster map lists it as a voting store.
  */
 export interface VotingStore extends VoterEntry {
   /**
-   * The replacement for a lost `store`. Until the replacement is in sync, a decision needs two majorities: one in the group with
-   * the old store, and one in the group with the new store.
+   * The replica ID of the store that will replace `store`, which was lost. Until the replacement is in sync, a decision needs two
+   * majorities: one of the replica set with the old store, and one of the replica set with the new store.
    */
   readonly next?: number;
   /** Set if an operator has accepted the loss of any data that only `store` held. */

@@ -2,8 +2,8 @@
  * A deleted bucket's name stays reserved until every member has dropped the bucket's records and hints. Otherwise, old values could
  * reappear in a new bucket with the same name.
  *
- * A restored store may still have the records, so the map remembers the deletion. If the name was released after a node's previous
- * map, the node drops those records before it adopts the new map.
+ * A store that is restored from a backup may still have the records, so the map remembers the deletion. When a node receives a map,
+ * it checks which names were released since its previous map, and drops those buckets' records before adopting the new map.
  */
 
 import type { NodeId } from '../identity.ts';

@@ -3,12 +3,12 @@
  * survivors and declares the other stores lost. It moves no data. Recovery is safe for these reasons:
  * - The lost voters may have chosen maps that no survivor has seen. The recovered map has a higher version, so a lost node that
  *   returns adopts it and learns that its store is lost.
- * - The version is derived from the starting map, and a survivor votes only while that map is its current one. Recovery therefore
- *   never undoes a map that a survivor adopted before voting.
- * - Two operators may declare different nodes lost. Every survivor must agree and persists its votes, so two maps can't share a
- *   version as long as the recoveries have a survivor in common that keeps its disk.
- * - The voters may be alive after all, and the recovery may never finish. It doesn't block the next ordinary map, which has a
- *   different version. A recovery from that later map has a different version too.
+ * - The recovered map's version is derived from the map that the recovery starts from. A survivor votes only if that starting map
+ *   is still its current map. Recovery therefore never undoes a map that a survivor adopted before voting.
+ * - Two operators may declare different nodes lost. Every survivor must agree, and votes are durable. Two recoveries therefore
+ *   can't choose different maps with the same version, as long as one survivor takes part in both and keeps its disk.
+ * - The voters may turn out to be alive, and the recovery may never finish. An unfinished recovery doesn't block the next ordinary
+ *   map, or a later recovery from that map, because each of them uses a different version.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -18,7 +18,7 @@ import type { ClusterMap } from './cluster-map.ts';
 /** An upper bound on the number of maps between two recoveries. */
 const mapsMax = 1_000_000;
 
-/** Returns the version of the map that recovers from version `number`. Consecutive versions yield different results. */
+/** Returns the map version to use for a recovery that starts from version `number`. Consecutive inputs give different results. */
 export function recoveredNumber(number: number): number {
   return (Math.floor(number / mapsMax) + (number % mapsMax) + 1) * mapsMax;
 }
@@ -47,8 +47,9 @@ export function recoveredMap(
 }
 
 /**
- * Detects a split cluster: `other` comes from members that `own` declares lost, and `other` declares this store lost. Each side
- * then continues independently, because adopting the other side's map would discard all of this side's data.
+ * Detects a split cluster, in which each side has declared the other side lost. `own` is this node's map, and `other` is a map that
+ * it received. After a split, each side continues independently, because adopting the other side's map would discard all of its own
+ * data.
  */
 export function isFromOtherSideOfSplit(
   other: Pick<ClusterMap, 'lost'>,

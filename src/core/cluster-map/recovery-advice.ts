@@ -1,6 +1,7 @@
 /**
- * Detects when a cluster needs `kindred cluster recover`. Votes belong to stores, and a copied directory is a new store, because
- * the copy may be out of date. If a majority gets new stores at once, only an operator can decide to continue with their data.
+ * Detects when a cluster needs `kindred cluster recover`. Votes belong to stores. A copied data directory counts as a new store,
+ * because it may be out of date. If a majority of the voters get new stores at once, only an operator can decide to continue with
+ * the data in those stores.
  */
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
@@ -21,7 +22,7 @@ export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string
   return adviceFor(map, replaced, 'the cluster cannot change its members or buckets');
 }
 
-/** Returns advice if most replicas of a linearizable key have new stores, and no operator has accepted that yet. */
+/** Returns advice if most replicas of a linearizable key have new stores, and no operator has accepted the possible data loss. */
 export function keyRecoveryAdvice(
   map: ClusterMap,
   replicas: readonly NodeId[],

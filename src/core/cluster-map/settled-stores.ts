@@ -2,11 +2,11 @@
  * Records, for each store, the newest epoch that had no writes left in hints when the last membership change ended.
  *
  * A member may accept a write at ANY for a key that it doesn't replicate. It assigns a dot from its own store and keeps the write
- * as a hint. A client can use the write's context to delete it through another node before any replica has seen it, so the
- * resulting tombstone must never be garbage-collected.
+ * as a hint. Before any replica has seen the write, a client can use its context to delete the value through another node. The
+ * resulting tombstone must never be garbage-collected, because the hint could still arrive.
  *
  * Once a change moves a key away from a replica, that replica's ordinary writes look just like such hinted writes. To tell the two
- * apart, each member reports this epoch at the end of a change.
+ * apart, each member ends a change by reporting its settled epoch: the newest epoch with no writes left in hints.
  */
 
 import type { Actor } from '../causality/clocks.ts';

@@ -5,7 +5,8 @@
  * - A joining member's store is named before it becomes a replica.
  * - A member that lost its store regains its vote in two maps. The first names the new store as `next`. Once that store is in sync
  *   with the other replicas, the second map replaces the lost store with it.
- * - If most replicas of a key lose their stores, the rest may lack its latest state. They resume once an operator accepts that.
+ * - If most replicas of a key lose their stores, the remaining replicas may lack the key's latest state. The key stays
+ *   unavailable until an operator accepts the possible data loss.
  */
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
@@ -73,12 +74,12 @@ export function votersOf(
   });
 }
 
-/** An upper bound on the number of ballots that a partition uses between one loss of a majority and the next. */
+/** An upper bound on the number of ballots that a partition uses between two incidents in which most of its stores are lost. */
 const ballotsSkipped = 2 ** 18;
 
 /**
- * Returns the ballot floor for the next map. The floor rises when a majority of some replica set may have lost their stores,
- * because the survivors may have missed the latest ballots, and a version must never be issued twice.
+ * Returns the ballot floor for the next map. The floor rises when most members of some replica set may have lost their stores. The
+ * survivors may not have seen the latest ballots, and reusing a ballot could issue the same version of a key twice.
  */
 export function roundsFromOf(
   before: Pick<ClusterMap, 'voters' | 'lost' | 'roundsFrom'>,

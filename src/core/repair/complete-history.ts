@@ -2,12 +2,13 @@
  * Tracks, for each store, the epochs for which this node has provably seen every write. Vector clock compaction (closed-epochs.ts)
  * needs this proof. Without it, an unseen write would be mistaken for a known one and dropped.
  *
- * A cycle starts by recording each store's newest epoch. Opening an epoch for a key ends the store's earlier epochs for that key,
- * so every write from those epochs already exists in a record, a hint or a message. Three steps follow, each covering all peers:
+ * A cycle starts by recording each store's newest epoch. Once a store opens an epoch for a key, it never writes that key in an
+ * earlier epoch. Every write from those earlier epochs therefore already exists in a record, a hint or a message. Three steps
+ * follow, each covering all peers:
  *
  *   messages  A grace period passes, so earlier messages have arrived or never will.
  *   hints     An exchange with each peer succeeds, and the peer has no hints left.
- *   records   A second exchange with each peer, started after the hints step, succeeds. It fetches writes that hints
+ *   records   A second exchange with each peer starts after the hints step and succeeds. It fetches writes that hints
  *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
  * The cycle then repeats. The state is in memory, and is valid only for one cluster map and only while the store loses no data. A
@@ -40,7 +41,10 @@ interface Wait {
   readonly compared: ReadonlySet<string>;
 }
 
-/** The epoch limit for a store that its node has replaced. The newest epoch stays open, because the store might come back. */
+/**
+ * The epoch limit for a store that has been replaced. The store's newest epoch for each key is not compacted, because the store
+ * might come back.
+ */
 const allButTheNewest = lastEpoch - 1;
 /** The maximum number of unknown stores tracked at once. Any others are recorded later. */
 const unknownMax = 10_000;
@@ -59,7 +63,7 @@ export class CompleteHistory {
     this.#rules = rules;
   }
 
-  /** Implements `CompleteTo`. Also records unreported stores, which are either new or no longer held by any member. */
+  /** Implements `CompleteTo`. If no member has reported the store, remembers it as unknown: it is either new or gone. */
   completeTo(replica: number): number {
     const epoch = this.#complete.get(replica);
     if (epoch !== undefined) return epoch;
@@ -120,7 +124,7 @@ export class CompleteHistory {
       const isBack = epoch === allButTheNewest && this.#newest.get(replica) !== allButTheNewest;
       if (epoch > (this.#complete.get(replica) ?? 0) && !isBack) this.#complete.set(replica, epoch);
     }
-    // Every member has reported its store since these IDs were first seen, so the stores that are still unknown are gone.
+    // Every member has reported its current store since these IDs were first seen. Any ID that no member reported is gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
     this.#begin(nowMs, lost);

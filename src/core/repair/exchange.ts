@@ -155,7 +155,7 @@ export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean 
   return change?.step === 'copy' || change?.step === 'both';
 }
 
-/** Whether an exchange must send this node's Paxos promises to `node`, which may come to vote alongside or instead of this node. */
+/** Whether an exchange must send this node's Paxos promises to `node`, because `node` may become an acceptor for the same keys. */
 export function needsPromises(map: Pick<ClusterMap, 'voters' | 'change'>, node: NodeId): boolean {
   return map.voters !== undefined && (isAwaitingVote(map, node) || isTransferring(map));
 }

@@ -8,15 +8,17 @@ export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' 
 
 type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;
 
-/** Whether `self` owns nothing and shuts down after the current membership change. Any hint that it keeps would be lost. */
+/**
+ * Whether the current membership change removes `self` from the cluster. Hints that remain on such a node are lost when it exits.
+ */
 export function isLeaving({ present, change }: ChangingMap, self: NodeId): boolean {
   return change?.step === 'tidy' && !present.members.some(({ id }) => id === self);
 }
 
 /**
- * Returns the lost members whose hints are redirected to other nodes. In the cleanup phase, a lost member that is still a replica
- * has yet to be replaced. The hints for that member count as acknowledged copies, so this node keeps them for the replacement
- * unless it is leaving.
+ * Returns the lost members whose hints are redirected to other nodes. In the cleanup phase, only a leaving node redirects hints.
+ * Other nodes keep them, because a lost member that is still a replica will be replaced later. The hints count as copies of
+ * acknowledged writes, so the replacement needs them.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
   if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
@@ -44,9 +46,9 @@ export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners 
 
 /** Durable watermarks of the store that receives a hint. */
 export interface HintMarks {
-  /** The newest watermark that the sender knew when it stored the hint, or 0 if it knew none. */
+  /** The receiver's latest watermark, as known to the sender when it stored the hint. 0 if the sender knew none. */
   readonly receiverMark: number;
-  /** A hint from before this watermark may be older than tombstones that the store has collected in the key's partition. */
+  /** A hint whose `receiverMark` is below this value may be older than a tombstone that was collected in the key's partition. */
   readonly collectedMark: number;
   /** The watermark that the store had when it was created. */
   readonly bornMark: number;

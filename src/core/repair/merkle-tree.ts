@@ -2,8 +2,8 @@
  * The Merkle trees that let two replicas find differences without transferring data (Merkle 1987; Dynamo, DeCandia et al. 2007,
  * section 4.7). Each partition is split into 64 leaves by the next bits of the key's token, and each leaf is a 64-bit hash.
  *
- * - An element hashes a key's token with its record's digest, and a leaf is the XOR of its elements. The hash is therefore
- *   independent of write order, and an update takes two XORs: one removes the old element and one adds the new.
+ * - Each key contributes one element: a hash of the key's token and its record's digest. A leaf is the XOR of its elements, so
+ *   it is independent of write order. An update takes two XORs: one removes the old element and one adds the new.
  * - A parent is the XOR of its children. The levels are leaves, partitions, groups of 64 partitions, and the root.
  * - Two nodes compare the partitions that both replicate. They list them in the same order, so an index identifies a group.
  *

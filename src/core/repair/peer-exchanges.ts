@@ -3,7 +3,7 @@
  * had when the exchange started was durable on the peer when it ended. An exchange then goes through these stages:
  *
  *   ended      Records that arrived before the exchange started are confirmed.
- *   mature     One grace period later, all messages and valid hints from before its end have arrived or expired.
+ *   mature     One grace period later, all messages and valid hints that predate the exchange's end have arrived or expired.
  *   relied on  The fence for the peer's store is durable (store-fence.ts), so the confirmed records are collectable.
  *   settled    An eighth of the grace period later, those records are deletable.
  *
@@ -11,7 +11,8 @@
  * times are in this store's running time.
  *
  * The proof holds only if the peer's store isn't rolled back. Every handshake checks `stillHolds` and discards invalidated
- * exchanges. Exchanges that are already relied on are kept, because their fences cause the handshake to be rejected instead.
+ * exchanges. An exchange that has reached the "relied on" stage is never discarded this way, because its fence makes this node
+ * reject the rolled-back store.
  */
 
 import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
@@ -30,8 +31,9 @@ export interface EndedExchange {
 /** An exchange that is waiting out the grace period. */
 export interface MaturingExchange extends EndedExchange {
   /**
-   * This store's watermark half a grace period after the exchange ended, or 0 until then. Once collection relies on the exchange,
-   * hints from before this watermark are rejected. `ownMarkAtMs` is when the watermark was recorded.
+   * The watermark that this store recorded half a grace period after the exchange ended, or 0 if it hasn't recorded one yet. Once
+   * tombstone collection relies on the exchange, hints that predate this watermark are rejected. `ownMarkAtMs` is when the
+   * watermark was recorded.
    */
   readonly ownMark: number;
   readonly ownMarkAtMs: number;
@@ -46,7 +48,10 @@ export interface ReliedExchange extends MaturingExchange {
 export interface PeerExchanges {
   /** Oldest first. */
   readonly maturing: readonly MaturingExchange[];
-  /** Oldest first. The last exchange determines what is collectable, and the last settled exchange determines what is deletable. */
+  /**
+   * The exchanges that tombstone collection relies on, oldest first. The newest one determines which records are collectable, and
+   * the newest settled one determines which are deletable.
+   */
   readonly relied: readonly ReliedExchange[];
 }
 
@@ -92,8 +97,8 @@ export function matureExchange(
   nowMs: number,
   graceMs: number,
 ): MaturingExchange | undefined {
-  // Also wait half a grace period after recording the watermark. If it was recorded late, hints stored in the meantime are valid
-  // and need time to arrive.
+  // The watermark may have been recorded late. Hints that were stored just before it was recorded need time to arrive, so also wait
+  // until the watermark is half a grace period old.
   return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,
@@ -117,7 +122,7 @@ export function relyOn(
   };
 }
 
-/** Returns the time before which a record must have arrived to be collectable with respect to this peer. */
+/** Returns the cutoff time for this peer. Only records that arrived before the cutoff can be collectable. */
 export function collectableBefore(kept: PeerExchanges): number | undefined {
   return kept.relied.at(-1)?.startedAtMs;
 }

@@ -1,7 +1,7 @@
 /**
- * Fences keep rolled-back stores out of the cluster. Before a replica removes a tombstone, it records the watermark that each other
- * replica's store had in the exchange that it relies on. A store that returns in an earlier state may still hold the deleted value,
- * so peers reject it and it must rejoin empty.
+ * Fences keep rolled-back stores out of the cluster. A replica removes a tombstone only after an anti-entropy exchange with every
+ * other replica. It first records each peer's watermark from that exchange as a fence. A store that later connects with a lower
+ * watermark may still hold the deleted value, so the store is rejected and must rejoin empty.
  *
  * There are no false positives: a store reports a watermark only once it's durable, and the watermark never decreases.
  */
@@ -16,7 +16,7 @@ export interface Fence {
   readonly mark: number;
 }
 
-/** A fence, and the node that has or had the store. */
+/** A fence, and the node that the fenced store belongs to or once belonged to. */
 export interface FencedStore extends Fence {
   readonly node: NodeId;
 }
@@ -27,7 +27,7 @@ export function stricterFence(one: Fence | undefined, other: Fence): Fence {
 
 const completeMark = Number.MAX_SAFE_INTEGER;
 
-/** Returns a fence that rejects a store at any watermark. It's used once collection relies on the node's replacement store. */
+/** Returns a fence that rejects a store at any watermark. It's set once tombstone collection relies on the store's replacement. */
 export function completeFence(replicaId: number): Fence {
   return { process: { replicaId, generation: 0, openedAtMark: 0 }, mark: completeMark };
 }
@@ -42,11 +42,11 @@ export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | un
 }
 
 /**
- * Whether the store in a handshake is older than the state that collection has relied on.
+ * Whether the store in a handshake has been rolled back past an exchange that tombstone collection has relied on.
  *
- * `ofNode` is the newest fence for any of the connecting node's stores. This fence catches an old disk that is reinstalled after
- * being replaced, and whose replica ID has no fence of its own. A node's watermarks follow its wall clock across stores, so the old
- * disk has a lower watermark than its replacement. A store with no watermark is new and empty.
+ * `ofNode` is the newest fence for any of the connecting node's stores. It catches an old disk that was replaced and later
+ * reinstalled, even if that disk has no fence of its own. Watermarks follow the node's wall clock, so the old disk has a lower
+ * watermark than its replacement. A store with no watermark is new and empty.
  */
 export function isOutdated(
   store: HandshakeStore,

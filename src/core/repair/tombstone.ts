@@ -5,9 +5,9 @@
  *
  * Each of these states implies the ones before it, except that a record can be confirmed before it is aged:
  * - perishable: every version, and any CRDT state, is deleted or has an expiry. Only such records are collected.
- * - aged: dead for longer than the grace period by the hybrid clock. This says nothing about other replicas.
- * - confirmed: synced with every other replica since it arrived. Listings omit records that are aged and confirmed, so replicas
- *   that have collected the record don't get it back from those that haven't.
+ * - aged: dead for longer than the grace period, as measured by the hybrid clock. This says nothing about other replicas.
+ * - confirmed: this node has synced with every other replica since the record arrived. Listings omit records that are aged and
+ *   confirmed, so replicas that have collected the record don't get it back from those that haven't.
  * - collectable: a further grace period of running time has passed (peer-exchanges.ts), so no older message or hint is in flight,
  *   and the other stores are fenced. Reads report the key as absent.
  * - deletable: a little more time has passed, so all replicas report the key as absent before any of them removes it.
@@ -122,7 +122,7 @@ export interface TombstoneRules {
 
 const microsPerMs = 1_000;
 
-/** Whether the record has been dead for longer than the grace period, by the hybrid clock. */
+/** Whether the record has been dead for longer than the grace period, as measured by the hybrid clock. */
 export function isAged({ deadSinceMicros }: Death, { graceMs, nowMicros }: TombstoneRules): boolean {
   return nowMicros - deadSinceMicros > graceMs * microsPerMs;
 }
@@ -139,15 +139,16 @@ export function isCollectable(death: Death, times: TombstoneTimes, rules: Tombst
   return hasPassed(death, times, times.collectableBeforeMs, rules);
 }
 
-/** Whether the record may be removed, because the other replicas have had time to find it collectable. */
+/** Whether the record may be removed, because the other replicas have had time to start reporting the key as absent. */
 export function isDeletable(death: Death, times: TombstoneTimes, rules: TombstoneRules): boolean {
   return hasPassed(death, times, times.deletableBeforeMs, rules);
 }
 
 /**
- * Whether no collected tombstone can have superseded the record, given that no such tombstone died after `diedMicros`. Under
- * last-write-wins, it's enough that all versions are newer than that time. Under other policies, a fast clock could make an old
- * version look new, so every version must also come from a coordinating replica whose tombstones are never collected.
+ * Whether the record is provably not superseded by any collected tombstone. `diedMicros` is an upper bound on the time of death of
+ * those tombstones. Under last-write-wins, all versions must have been written after that time. Under other policies, that isn't
+ * enough, because a fast clock could make an old version look new. Each version's dot must then also satisfy `isNeverCollected`,
+ * which means that a tombstone covering the dot is never collected.
  */
 export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,
@@ -177,7 +178,7 @@ function hasPassed(
   return livedMs >= death.ttlMicros / microsPerMs + rules.graceMs;
 }
 
-/** The comparison is strict, because a record from the same millisecond may have arrived after the first hash was read. */
+/** The comparison is strict. A record that arrived in the millisecond when an exchange started may have missed that exchange. */
 function isBefore(arrivedAtMs: number | undefined, beforeMs: number | undefined): boolean {
   return arrivedAtMs !== undefined && beforeMs !== undefined && arrivedAtMs < beforeMs;
 }

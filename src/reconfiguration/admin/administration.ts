@@ -5,7 +5,7 @@
  * - `abort` resolves when the abort is decided. `status` shows when the cleanup has finished.
  * - `recover` names new voters after a majority of them is permanently lost.
  * - `createBucket`, `updateBucket` and `changeAccess` resolve when every available member has adopted the new map. Other members
- *   adopt it before they serve again. A new replication factor starts a membership change, which can be aborted.
+ *   adopt it before they serve again. Changing a replication factor starts a membership change, which can be aborted.
  *
  * Operator errors are returned as a `Rejection`. A call rejects only if this node's disk fails.
  */

@@ -110,7 +110,7 @@ export class ClusterAdministration implements Administration {
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
-    // If a node is dropped from the plan, mark its store lost, because the data that it copied would be stale if it joined later.
+    // If the new plan omits a node that was joining, mark its store lost. Its copied data would be stale if it joined later.
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
     const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
     const stores = lastStoresOf(this.#deps, [...lost, ...dropped.map(({ id }) => id)]);

@@ -2,7 +2,7 @@
  * Stores and adopts new cluster maps, and serves peers' requests about maps.
  *
  * The node serves no requests while a map is being stored. Every write accepted under the old map therefore precedes the new map in
- * the log, and a crash never takes the node back to a map older than one it has used.
+ * the log. After a crash, the node never restarts with a map that is older than one it has already used.
  */
 
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
@@ -98,7 +98,7 @@ export class MapKeeper {
     };
   }
 
-  /** Prepares for a proposed map in advance, because requests will wait for this node once its peers adopt the map. */
+  /** Prepares for a proposed map before it is chosen. Once peers adopt the map, their requests block until this node adopts it. */
   async #prepareEarly(map: ClusterMap): Promise<void> {
     try {
       await this.#deps.prepare(map);

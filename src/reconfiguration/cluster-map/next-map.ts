@@ -46,8 +46,8 @@ export class NextMap {
   }
 
   /**
-   * Resolves when this node and every reachable member have adopted the chosen map. Passing `lost` makes this a recovery, on which
-   * all other members vote. `level` lists the in-sync stores that may replace lost ones (voting-stores.ts).
+   * Resolves when this node and every reachable member have adopted the chosen map. If `lost` is given, the proposal is a recovery,
+   * and all members not in `lost` vote. `level` lists the in-sync stores that may replace lost ones (voting-stores.ts).
    */
   async decide(
     draft: MapDraft,
@@ -95,7 +95,7 @@ export class NextMap {
 
   /**
    * Finishes the vote on a map that this node has accepted. The map may have been chosen by a proposer that crashed after notifying
-   * only the departing members. Those members have exited, and the remaining members would otherwise wait for them forever.
+   * only the departing members. Those members have exited, so the change would otherwise wait forever for their reports.
    */
   async decideAccepted(): Promise<void> {
     const { accepted } = this.#deps.keeper.voter;

@@ -81,8 +81,8 @@ export class WaitingNodes implements BackgroundService {
 
   #tellMap(stream: FrameStream): void {
     const { map, locatedMap = map } = this.#layout;
-    // New addresses are recorded only from map 2 on, so add them to map 1 here. Map 1 is never stored, so it may differ between
-    // nodes.
+    // Later maps record address changes, but map 1 doesn't, so fill in the current addresses here. This is safe because map 1 is
+    // never stored and may differ between nodes.
     const text = encodeMap(map.number === 1 ? locatedMap : map);
     stream.send(WaitResponse.encode({ refusal: '', map: text }).finish());
   }

@@ -1,7 +1,7 @@
 /**
  * Stores the records of an incoming partition. Nearly all keys are new to this node, so their records are stored as is, without a
- * disk read. Clients may write to the partition during the copy, so the Merkle trees are used to identify new keys. Records arrive
- * in key order, so if a leaf contains only copied records, the next key under it must be new.
+ * disk read. Clients may write to the partition during the copy, so the Merkle trees are used to identify new keys. If a leaf
+ * contains only copied records, the next key copied into that leaf must be new, because the source sends each key once, in order.
  */
 
 import { allocateBytes } from '../../core/byte-slab.ts';

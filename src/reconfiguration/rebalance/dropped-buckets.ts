@@ -79,7 +79,7 @@ export class DroppedBuckets implements BackgroundService {
     const isDropped = (name: string): boolean =>
       map.deleted?.some((bucket) => bucket.name === name && bucket.by <= this.#droppedUpTo) === true;
     const names = bucketsToForget(map, layout.map).filter((name) => !isDropped(name));
-    // A shutdown doesn't interrupt this. Once the newer map is on disk, nothing would look for these records again.
+    // Don't abort this on shutdown. Once the newer map is on disk, no later cleanup would find these records.
     if (names.length > 0) await this.#drop(names);
   }
 
@@ -122,7 +122,8 @@ export class DroppedBuckets implements BackgroundService {
   }
 
   /**
-   * Deletes records one by one to keep the Merkle trees correct, because the trees of a recreated bucket may count these records.
+   * Deletes records one by one so that the Merkle trees are updated. If the bucket has been recreated, its trees may include these
+   * old records.
    */
   async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
     const { layout, store, replica, throttle } = this.#deps;

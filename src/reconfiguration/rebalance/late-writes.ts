@@ -1,7 +1,7 @@
 /**
- * Tracks the keys written on this node since the start of the joint phase. In the cleanup phase, these are the only keys that a new
- * replica can lack, because the new replica completed an exchange with this node under the joint map. Another full exchange would
- * find every key that clients have written since, and might never finish under load.
+ * Tracks the keys written on this node since the start of the joint phase. Each new replica completes an exchange with this node in
+ * that phase, so these are the only keys that it can lack in the cleanup phase. A full exchange during cleanup would find a
+ * difference for every key that clients have written to the new replicas, and might never finish under load.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';

@@ -62,7 +62,7 @@ export class UnownedRecords {
     if (held.length === 0) return false;
     // Wait for pending records to reach the disk.
     await store.flush();
-    // A shutdown doesn't interrupt this, because nothing would look for these records again.
+    // Don't abort this on shutdown, because no later cleanup would find these records.
     await this.#drop(new Set(held), keeps);
     await store.flush();
     return true;

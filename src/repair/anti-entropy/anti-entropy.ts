@@ -84,7 +84,7 @@ export interface AntiEntropyCounters {
 /** The anti-entropy status of one peer. */
 export interface PeerRound {
   readonly peer: NodeId;
-  /** The monotonic time when all shared data was last in sync, or `undefined` if that hasn't happened since startup. */
+  /** The monotonic time of the last complete sync with the peer, or `undefined` if there has been none since startup. */
   readonly equalAtMs: number | undefined;
   /** When the peer started waiting for its next exchange, in monotonic time. `undefined` if the scheduler is skipping the peer. */
   readonly waitsSinceMs: number | undefined;
@@ -233,7 +233,7 @@ export class AntiEntropy implements BackgroundService {
     const { env, layout, trees, tombstones, closing } = this.#deps;
     const beganAtMs = tombstones.exchangeStart();
     let store: ReportedStore | undefined;
-    // Reschedule first, so that the peer is retried after the other peers if this round throws.
+    // Reschedule the peer first. If this round throws, the other peers then get their exchanges before this one is retried.
     peer.dueMs = this.#laterMs(retryPart);
     let worst: ExchangeOutcome['kind'] | undefined;
     for (const replication of layout.classNumbers) {

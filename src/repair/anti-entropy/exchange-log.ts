@@ -1,7 +1,7 @@
 /**
  * The log of successful exchanges. Tombstone collection uses it to learn which records are on every other replica, and for how
- * long. The log survives restarts, because an exchange stays valid unless the peer's store is rolled back, which `greeted` checks
- * on every handshake. The rules are in core/repair/peer-exchanges.ts and store-fence.ts.
+ * long. The log survives restarts, because an exchange stays valid unless the peer's store is rolled back. `greeted` checks for a
+ * rollback on every handshake. The rules are in core/repair/peer-exchanges.ts and store-fence.ts.
  *
  * A caller that reports an exchange guarantees that:
  * - `startedAtMs` came from `TombstonePolicy.exchangeStart()` before the first hash was read, so every earlier record was on disk
@@ -73,13 +73,13 @@ export interface ReplicasCompared {
   readonly collectableBeforeMs: number | undefined;
   /** Like `collectableBeforeMs`, but the other replicas have had time to reach the same state. */
   readonly deletableBeforeMs: number | undefined;
-  /** This store must start rejecting hints from before this watermark before it deletes anything based on these cutoffs. */
+  /** Before this store removes a tombstone based on these cutoffs, it must start rejecting hints that predate this watermark. */
   readonly collectedMark: number;
 }
 
 /** Rejects with EngineError. */
 export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
-  // Discard exchanges from another map. They didn't cover buckets recreated since then, or nodes that have since become replicas.
+  // Discard exchanges that ran under another map. They don't cover recreated buckets or nodes that became replicas later.
   await deps.store.keepUnder(rulesOf(deps.layout.map));
   return new ExchangeLog(deps, graceMs, await deps.store.read());
 }
@@ -97,7 +97,8 @@ export class ExchangeLog {
   /** The stores (`storeOf`) that each peer has presented in a handshake since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
   /**
-   * Every replica ID that each node has used, newest last. Once a store is relied on, the node's earlier stores are fully fenced.
+   * Every replica ID that each node has used, newest last. Once tombstone collection relies on an exchange with a node's store, all
+   * of that node's earlier stores are permanently rejected.
    */
   readonly #knownStoreIds: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
@@ -172,7 +173,7 @@ export class ExchangeLog {
    * the store invalidates.
    */
   greeted(node: NodeId, store: HandshakeStore): string | undefined {
-    // Check a known store only against its own fence. The node's fence depends on a wall clock, so it could reject a valid store.
+    // Check a known store only against its own fence. The per-node fence relies on the wall clock and could reject a valid store.
     const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
@@ -213,7 +214,8 @@ export class ExchangeLog {
       const fences = told.filter((fence) => fence.node === node);
       const before = this.#knownStoreIds.get(node) ?? [];
       const ever = [...before];
-      // If the order is unknown, treat the stores that this node has seen itself as newer. Older stores get fenced off completely.
+      // If the order of a node's stores is unknown, assume that the ones this node has seen directly are the newest. The order
+      // matters because older stores are permanently rejected.
       let place = 0;
       for (const { process, mark } of fences) {
         const { replicaId } = process;
@@ -253,8 +255,8 @@ export class ExchangeLog {
   }
 
   /**
-   * Whether the store may belong to a member outside `otherReplicas`. Such a store assigns its own dots to writes at ANY. It may
-   * hold a write that no other node has seen, even though a client has already used that write's context (ADR 14).
+   * Whether the store may belong to a member that isn't in `otherReplicas`. Such a member assigns its own dots to writes at ANY,
+   * and keeps the writes as hints. A client may therefore have used the context of a write that no replica has seen yet (ADR 14).
    */
   mayBeElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     let isReplica = false;
@@ -325,7 +327,10 @@ export class ExchangeLog {
     await this.#deps.store.putFence(replicaId, fence);
   }
 
-  /** Returns the node's earlier stores. A store is relied on only once it holds everything that its predecessors held. */
+  /**
+   * Returns the stores that the node used before `replicaId`. Tombstone collection relies on a store only once that store holds
+   * everything that its predecessors held.
+   */
   #storesBefore(node: NodeId, replicaId: number): readonly number[] {
     const ever = this.#knownStoreIds.get(node) ?? [];
     return ever.slice(0, Math.max(0, ever.lastIndexOf(replicaId)));

@@ -1,6 +1,6 @@
 /**
- * The client for the peer's side of an exchange, over the background link. Each call's bytes are charged to the throttle before the
- * next call, so the rate limit holds for any mix of calls.
+ * Makes the calls to the peer during an exchange, over the background link. Each call's bytes are charged to the throttle before
+ * the next call, so the rate limit holds for any mix of calls.
  */
 
 import type { PartitionId } from '../../core/identity.ts';
@@ -98,7 +98,7 @@ export class ExchangePeer {
     return { replicaId, generation, openedAtMark };
   }
 
-  /** The position up to which the peer's change log was on disk when the exchange began, or `undefined` if the peer has no log. */
+  /** How much of the peer's change log was on disk when the exchange began, or `undefined` if the peer has no log. */
   get place(): PeerPlace | undefined {
     return this.#place;
   }

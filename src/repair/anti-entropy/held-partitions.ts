@@ -1,6 +1,6 @@
 /**
- * Holds the Merkle trees of the partitions that this node stores under the current cluster map. Partitions that stay through a map
- * change keep their trees, because rebuilding them would block anti-entropy.
+ * Holds the Merkle trees of the partitions that this node stores under the current cluster map. When the map changes, partitions
+ * that remain on this node keep their trees, because rebuilding the trees would block anti-entropy.
  */
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
@@ -35,7 +35,7 @@ export interface HeldPartition {
   doubted: readonly string[];
   /** True if the trees are on disk or queued for it. */
   stored: boolean;
-  /** The sequence number of the last idle check that ran before this partition's most recent change. */
+  /** When the partition last changed, expressed as the number of idle checks that had run by then. */
   changedAt: number;
   /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
@@ -215,7 +215,7 @@ export class HeldPartitions {
   }
 }
 
-/** Fills a table from its predecessor. Nearly all partitions keep their neighbors, so they are copied in contiguous runs. */
+/** Copies trees from the old table to the new one. Adjacent partitions nearly always stay adjacent, so they are copied in runs. */
 function copyRuns(
   table: TreeTable,
   tableBefore: TreeTable,
@@ -255,7 +255,7 @@ function emptyPartition(id: PartitionId): HeldPartition {
     built: false,
     doubted: [],
     stored: false,
-    // This precedes the first idle check, so a partition that is never written starts out idle.
+    // -1 is lower than the number of any idle check, so a partition that is never written counts as idle from the start.
     changedAt: -1,
     // The previous process's writes may still be only in the page cache.
     unsynced: true,

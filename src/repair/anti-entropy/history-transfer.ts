@@ -55,7 +55,7 @@ export class HistoryTransfer {
   async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
     const { layout, store, exchanges, acceptor } = this.#deps;
     const { tombstones, identity } = store;
-    // If this store has no watermark yet, no peer has heard of it, so every hint predates it.
+    // If this store has no watermark yet, no peer knows the store, so every existing hint is older than the store.
     const mark = Math.max(1, identity.storedMark);
     await Promise.all([
       exchanges.takeFences(
@@ -63,7 +63,8 @@ export class HistoryTransfer {
       ),
       ...collected
         .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
-        // Keep the earlier watermark for deletions that are already known. Hints stored since then contain only newer writes.
+        // Skip partitions whose collected deletions this node already knows about, so that their watermark doesn't rise. Hints that
+        // were stored after the existing watermark contain only writes that are newer than those deletions.
         .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);

@@ -43,8 +43,8 @@ export interface KeyRepairDependencies {
 }
 
 /**
- * Checks whether a key still differs, without transferring its record. Listings omit aged tombstones, so if only the peer has the
- * record, the record can't be aged. Rejects with EngineError.
+ * Checks whether a key still differs, without transferring its record. If only the peer has the record, that always counts as a
+ * difference: the record can't be an aged tombstone, because listings omit those. Rejects with EngineError.
  */
 export async function checkKey(
   { records, peer, tombstones }: KeyRepairDependencies,
@@ -115,7 +115,8 @@ export async function transferKey(
   if (theirs.kind === 'damaged') return { kind: 'damaged' };
   if (theirs.kind === 'found') {
     const [known, held] = [decodeRecord(theirs.record, crc32), decodeRecord(own.record, crc32)];
-    // Comparing clocks is not enough: once one attempt of a retried write is superseded, a replica also drops the other attempts.
+    // Comparing clocks is not enough. Each attempt of a retried write has its own dot, and a replica drops all the attempts once
+    // any one of them is superseded.
     if (mergeRecords(known, held, 'siblings') === known) return { kind: 'equal' };
   }
   const sent = await peer.merge(recordKey, () => own.record);

@@ -17,7 +17,7 @@ export interface LostPlace {
 
 export interface LostRecordsDependencies<Place extends LostPlace> {
   readonly log: Logger;
-  /** Both methods throw EngineError, and return false if a valid record is on disk or queued for it. */
+  /** The local replica. Both methods throw EngineError, and return false if a valid record is on disk or waiting to be written. */
   readonly replica: { isCorrupt(place: Place): boolean; removeCorrupt(place: Place): boolean };
   readonly index: Pick<TombstoneStore, 'raiseCollected'>;
   readonly identity: Pick<IdentityStore, 'storedMark' | 'running'>;
@@ -39,9 +39,9 @@ export class LostRecords<Place extends LostPlace> {
   }
 
   /**
-   * Reports a key that is corrupt here and absent on all other replicas. Discards the record after two reports that are half a
-   * tombstone grace period apart. Hints from before the first report are then rejected, as after tombstone collection. Newer hints
-   * are accepted, because they may be the only copy of a write at ANY. Rejects with EngineError.
+   * Reports a key that is corrupt here and absent on all other replicas. The record is discarded if it is reported again at least
+   * half a tombstone grace period later. As with a collected tombstone, this node then rejects hints that predate the first report.
+   * It accepts newer hints, because they may be the only copy of a write at ANY. Rejects with EngineError.
    */
   async lost(place: Place): Promise<void> {
     const { log, replica, index, identity, clock } = this.#deps;

@@ -155,13 +155,13 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Must be called synchronously with each cluster map change. Keeps the trees of partitions that stay, drops those of partitions
-   * that leave, and reads new partitions, which may still contain old records.
+   * Must be called synchronously with each cluster map change. Keeps the trees of the partitions that this node still holds and
+   * drops the rest. Builds the trees of newly gained partitions from disk, because old records may remain there.
    */
   layoutChanged(): void {
     const { gone, areRulesNew } = this.#held.follow();
     for (const held of areRulesNew ? [...gone, ...this.#held.all] : gone) {
-      // Remove the stored trees before any further write, because a later map may restore the same rules and partitions.
+      // Remove the saved trees before the next write makes them stale. Otherwise a later map could make them look valid again.
       if (held.stored) this.#forget(held);
     }
     if (this.#started && !this.#stopped) this.#readIncomplete();
@@ -211,7 +211,7 @@ export class ReplicaTrees implements BackgroundService {
     held.changedAt = this.#looks;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
-    // The old record is counted in the wrong tree, and `hasRecordsOf` may miss it after this change, so force a rebuild.
+    // The old record is in the wrong tree, and `hasRecordsOf` may not find it once it has changed, so force a rebuild.
     if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
       held.built = false;
     // An unbuilt partition has no trees to update until its rebuild starts.
@@ -267,7 +267,7 @@ export class ReplicaTrees implements BackgroundService {
     return this.#held.of(partition)?.rebuild !== undefined;
   }
 
-  /** Schedules a rebuild after a corrupt record is found, so that the trees stop counting its intact version. */
+  /** Schedules a rebuild after a corrupt record is found, so that the trees drop the hash of the record's intact contents. */
   damaged(recordKey: Uint8Array): void {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
@@ -422,7 +422,7 @@ export class ReplicaTrees implements BackgroundService {
     this.#deps.onRepaired(held.id);
   }
 
-  /** Whether the rebuild can be skipped, because only some buckets were in doubt and none has a record in the partition. */
+  /** Whether the rebuild can be skipped, because the partition has no records in the buckets that changed trees (`doubted`). */
   async #canSkipRebuild(held: HeldPartition): Promise<boolean> {
     const { doubted } = held;
     if (!held.built || doubted.length === 0) return false;

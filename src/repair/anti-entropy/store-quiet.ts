@@ -9,7 +9,7 @@ import { type HeldPartition, type HeldPartitions, isComplete } from './held-part
 const storedAtOnce = 1_024;
 const storedPerTick = 32;
 
-/** Saves the trees of partitions that haven't changed since idle check number `before`. Rejects with EngineError. */
+/** Saves the trees of partitions that haven't changed since the idle check numbered `before`. Rejects with EngineError. */
 export async function storeQuiet(
   { env, store }: { readonly env: Pick<Env, 'timers'>; readonly store: TreeStore },
   partitions: HeldPartitions,

@@ -1,7 +1,7 @@
 /**
- * Stores hints for replicas that missed a write, and for replicas that this node is a fallback for (Dynamo, section 4.6). No client
- * waits for the first kind of hint, so there is no backpressure and their pending bytes are capped. Excess hints are dropped and
- * counted, and anti-entropy fills the gap.
+ * Stores two kinds of hints (Dynamo, section 4.6): background hints for replicas that missed a write, and hints that this node
+ * accepts as a fallback node. No client waits for background hints, so they have no backpressure, and the number of bytes waiting
+ * for the disk is capped. Excess hints are dropped and counted, and anti-entropy repairs the missed writes.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -18,7 +18,7 @@ import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
-/** Why a hint is dropped. Anti-entropy then has to repair its target. */
+/** The reason that a hint was dropped. Anti-entropy then has to repair the hint's target. */
 export type DroppedHint =
   /** The hint store has reached its size limit. */
   | 'full'

@@ -4,8 +4,8 @@
  * replay at once when a node returns.
  *
  * If the target is no longer a replica of the key, the hint goes to the current replicas. Old hints are dropped in favor of
- * anti-entropy, because the target may have collected tombstones since. Hints that counted toward an acknowledged write never
- * expire, because they may be the only copy.
+ * anti-entropy, because the target may have collected newer tombstones. Hints that counted toward an acknowledged write never
+ * expire, because they may be the only copy of that write.
  */
 
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
@@ -114,7 +114,7 @@ export class HintReplay implements BackgroundService {
   readonly #rates = new Map<NodeId, TokenBucket>();
   readonly #rejecting: RejectingTargets;
   readonly #strays: MisplacedHints;
-  /** For each target, the position in the age index up to which all remaining hints are exempt from expiry. */
+  /** For each target, where the last sweep ended in the age index. The hints that remain before this position never expire. */
   readonly #swept = new Map<NodeId, HintOrder>();
   /** For each target, how many dropped hints for acknowledged writes have yet to be logged. */
   readonly #countedDropped = new Map<NodeId, number>();
@@ -277,13 +277,14 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
-    // If the map says that no hint contains one of these writes, this store was rolled back and has sent the hint before.
+    // If the map lists one of the hint's writes as settled, the hint was already sent, and this store has since been rolled back.
     const isUnsent =
       hint.unsent &&
       !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
         isSettled(layout.map.settled, actor),
       );
-    // Only the first attempt can carry watermarks for nodes other than the original target, so don't waste it if no replica is up.
+    // Only a hint's first delivery attempt can include the watermarks of the new replicas. Don't waste that attempt if all of them
+    // are down.
     if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
     // If the hint was sent before, its watermark belongs to the original target's store and doesn't apply to these replicas.
     const marked = replicas?.map((replica) => ({
@@ -323,8 +324,8 @@ export class HintReplay implements BackgroundService {
   }
 
   /**
-   * Marks a hint as sent. A write that only this store knows about can't have been deleted, however old it is. That guarantee ends
-   * once the write is sent. This marks the key's hints for all targets, because the first receiver may forward the write.
+   * Marks a hint as sent. A write that has never left this store can't have been deleted, no matter how old it is. That guarantee
+   * ends once the write is sent. The key's hints for all other targets are marked too, because the receiver may forward the write.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
     const { hints, peers } = this.#deps;
@@ -380,7 +381,7 @@ export class HintReplay implements BackgroundService {
     for (const target of [...hints.targets().keys()]) await this.#sweepTarget(target, oldestMicros);
   }
 
-  /** Resumes where the last sweep ended. Newer hints sort after that position, unless the clock has jumped back past it. */
+  /** Resumes where the last sweep ended. New hints sort after that position, unless the wall clock has jumped back to before it. */
   async #sweepTarget(target: NodeId, oldestMicros: number): Promise<void> {
     let passed = this.#swept.get(target);
     if (passed !== undefined && passed.keptAtMicros >= oldestMicros) passed = undefined;

@@ -29,7 +29,7 @@ export class HintTransfer {
   readonly #deps: HintTransferDependencies;
   /** For each target, the position in the age index up to which no hint blocks the change. */
   readonly #passed = new Map<NodeId, HintOrder>();
-  /** For each target, the timestamp of the oldest hint that has become `counted` since the last check. */
+  /** For each target, the timestamp of the oldest hint that has started counting toward a write's quorum since the last check. */
   readonly #counted = new Map<NodeId, number>();
   /** When the wait began under the current map. */
   #sinceMicros: number | undefined;
@@ -90,7 +90,7 @@ export class HintTransfer {
     return owners !== undefined && blocksChange(layout.map, layout.self.id, owners);
   }
 
-  /** Rewinds the scan to cover skipped hints that have since become `counted`. */
+  /** Rewinds the scan to recheck skipped hints that have since counted toward an acknowledged write. */
   #goBack(target: NodeId): void {
     const keptAtMicros = this.#counted.get(target);
     this.#counted.delete(target);

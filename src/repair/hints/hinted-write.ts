@@ -3,8 +3,8 @@
  * epoch, and stores the version as a durable hint for every replica (Dynamo, section 4.6).
  *
  * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any of those hints may be
- * missing, because it was delivered or didn't fit. The node therefore continues an epoch only if all targets have the same hint and
- * this node created all of that hint. Otherwise it opens a new epoch, at the cost of a longer vector clock.
+ * missing, because it was delivered or didn't fit. The node therefore reuses an epoch only if every target has the same hint and
+ * that hint contains only this node's writes. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -92,8 +92,8 @@ export class HintedWriter {
         },
         nowMicros: env.clock.wallMicros(),
         tick: (after) => clock.tick(after),
-        // No replica is available to say which writes the context's compacted epochs cover. The version must therefore list those
-        // epochs, or it wouldn't replace their writes.
+        // Only a replica knows which writes the compacted epochs in the context cover, and no replica is up. The new version must
+        // therefore list those epochs itself in order to supersede their writes.
         needsClosed: true,
         membersMax: this.#options.membersMax,
       });
@@ -133,8 +133,8 @@ export class HintedWriter {
   }
 
   /**
-   * Merges this node's hints for the key. `complete` is true if all targets have the same hint and this node created all of it. A
-   * hint that another node asked this node to store may lack this node's own writes.
+   * Merges this node's hints for the key. `complete` is true if every target has the same hint and that hint contains only writes
+   * that this node coordinated. A hint that was stored on behalf of another node may lack this node's own writes.
    */
   #known(
     key: WrittenKey,

@@ -1,9 +1,9 @@
 /**
- * Decides when to scan an unavailable target's hints for misplaced ones, whose keys have moved to other nodes.
+ * Decides when to scan an unavailable target's hints for misplaced hints. A hint is misplaced if its key has moved to other nodes.
  *
- * Keys move only when the cluster map changes. A member's hints are therefore scanned until no misplaced hint remains and all
- * writes from earlier maps have ended. A lost member's hints are scanned continually, because the membership change also waits for
- * new hints.
+ * Keys move only when the cluster map changes. The scans can therefore stop once no misplaced hint remains and all writes that
+ * started under earlier maps have ended. Scans for a lost member never stop, because the membership change also waits for new hints
+ * to be delivered.
  */
 
 import type { NodeId } from '../../core/identity.ts';

@@ -1,4 +1,7 @@
-/** Finds the epoch up to which none of this store's writes remains in its hints. See core/cluster-map/settled-stores.ts. */
+/**
+ * Finds the newest epoch such that no hint holds a write that this store made in that epoch or an earlier one. See
+ * core/cluster-map/settled-stores.ts.
+ */
 
 import type { Actor } from '../../core/causality/clocks.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';

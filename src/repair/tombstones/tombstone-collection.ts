@@ -19,7 +19,7 @@ import type { CheckedPlace, TombstonePolicy } from './tombstone-policy.ts';
 
 /** This node's replica. Reads and removals throw EngineError. */
 interface CollectedReplica<Place> {
-  /** Returns the record on disk, even if clients already read it as absent. */
+  /** Returns the record on disk, even if reads already report the key as absent. */
   readDisk(place: Place): StoredRead;
   isPending(recordKey: Uint8Array): boolean;
   /** Queues the removal, unless the record is being written. */
@@ -181,7 +181,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     if (arrivedAtMs === undefined) return true;
     const livedMs = this.#deps.runningMs() - arrivedAtMs;
     if (livedMs < this.#graceMs) return false;
-    // Possibly overdue entries are always checked, so that the alarm counts them.
+    // Always check an entry that may be overdue, so that the alarm counts it.
     if (livedMs > 2 * this.#graceMs) return true;
     const { confirmedBeforeMs } = this.#deps.policy.comparedOf(place);
     return confirmedBeforeMs === undefined || arrivedAtMs < confirmedBeforeMs;

@@ -63,8 +63,8 @@ export type TombstoneState =
   /** A version of the record never expires, so there is nothing to collect. */
   | { readonly kind: 'alive' }
   /**
-   * The record can't be collected yet. `overdue` is true if it has been here for twice the grace period under the current
-   * placement, and some replica hasn't synced since it arrived.
+   * The record can't be collected yet. `overdue` is true if this node has held the record for twice the grace period under the
+   * current placement, and some replica hasn't synced with this node since the record arrived.
    */
   | { readonly kind: 'waiting'; readonly overdue: boolean }
   | { readonly kind: 'collectable' }
@@ -201,7 +201,7 @@ export class TombstonePolicy {
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
-      // Round up by a fraction of the grace period, so that not every deletion has to persist a new value.
+      // Round up by a fraction of the grace period, so that most deletions don't have to persist a new value.
       const diedMicros = Math.ceil(death.deadSinceMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
       return { kind: 'deletable', collected: { mark: times.collectedMark, diedMicros } };
     }
@@ -271,9 +271,9 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. Such
-   * writes come from requests at ANY when no replica is reachable. Until a membership change ends, the dots of former replicas are
-   * indistinguishable from the dots of those writes.
+   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. A
+   * node that isn't a replica creates such writes for requests at ANY when no replica is reachable. Until a membership change ends,
+   * ordinary writes by the key's former replicas look the same, so their tombstones are kept too.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;
@@ -307,8 +307,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Returns when the record's bucket was created, or 0 if that was before startup. Earlier exchanges didn't cover any records left
-   * behind by a deleted bucket with the same name.
+   * Returns when the record's bucket was created, or 0 if that was before startup. A deleted bucket with the same name may have
+   * left records behind, and exchanges that ran before this time didn't cover those records.
    */
   #bucketSince(recordKey: Uint8Array): number {
     if (this.#bucketSinceMs.size === 0) return 0;

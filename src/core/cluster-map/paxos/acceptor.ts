@@ -24,7 +24,7 @@ export function votesOn(number: number, votes: readonly AcceptorState[]): Accept
   return votes.find((state) => state.number === number) ?? { number, promised: 0, accepted: undefined };
 }
 
-/** Returns the votes updated with `state`, and discards votes on the current map version (`present`) or earlier versions. */
+/** Adds `state` to the votes, or replaces the vote on its version. Discards votes on versions up to `present`, the current one. */
 export function withVote(
   votes: readonly AcceptorState[],
   state: AcceptorState,

@@ -1,7 +1,7 @@
 /**
  * Generates unique Paxos ballots. From most to least significant, a ballot consists of a round counter, part of the proposer's
- * replica ID, and the node's index among the members. The index distinguishes nodes. The replica ID distinguishes a node with a new
- * disk from its previous store, whose ballots it has forgotten.
+ * replica ID, and the node's index among the members. The index distinguishes nodes. The replica ID keeps a node whose disk was
+ * replaced from reusing a ballot that it has forgotten.
  */
 
 import { assert } from '../../assert.ts';
@@ -19,7 +19,7 @@ export interface Proposer {
   readonly store: number;
 }
 
-/** Returns the proposer's ballot in the round after that of `greatest`. `members` must be sorted by ID. */
+/** Returns a ballot for this proposer whose round is one higher than the round of `greatest`. `members` must be sorted by ID. */
 export function ballotAbove(
   greatest: number,
   { node, store }: Proposer,

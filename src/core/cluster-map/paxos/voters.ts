@@ -3,7 +3,8 @@
  * it can't vote until a later map names its new store.
  *
  * Map 1 names no stores, so the vote on map 2 must be unanimous. That keeps a member that forgot its vote from helping to choose a
- * different map 2. Members that the proposal declares lost are excluded as long as a majority remains, since majorities overlap.
+ * different map 2. Members that the proposal declares lost don't have to vote, but the remaining members must form a majority. This
+ * ensures that any two proposals have a voter in common.
  */
 
 import { quorumOf } from '../../coordinator/consistency-level.ts';
