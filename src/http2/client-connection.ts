@@ -38,7 +38,7 @@ export class ClientConnection extends Connection {
   }
 
   /**
-   * If the server has accepted the stream, it will finish the stream before it closes the connection. Otherwise, the stream fails.
+   * Handles GOAWAY. If the shutdown is graceful and the server has accepted the stream, the stream continues. Otherwise, it fails.
    */
   protected override goneAway(lastStreamId: number, code: number): void {
     if (code === errorCodes.none && lastStreamId >= streamId) return;

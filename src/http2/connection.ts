@@ -328,7 +328,8 @@ export abstract class Connection implements StreamHost, Session {
     const asked = readSettings(bytes, start, end);
     if (asked.headerTableBytes !== undefined) this.output.limitHeaderTable(asked.headerTableBytes);
     if (asked.frameBytesMax !== undefined) this.output.frameBytesMax = asked.frameBytesMax;
-    // 6.5.3: the peer applies its new windows only after it reads the acknowledgment, so send that before any DATA that needs them.
+    // 6.5.3: the peer applies its new window size only after it reads the acknowledgment. Send the acknowledgment before any DATA
+    // that relies on the new size.
     this.output.settingsAck();
     if (asked.initialWindow !== undefined) this.#resizeWindows(asked.initialWindow);
   }

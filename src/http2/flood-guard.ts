@@ -12,9 +12,9 @@ const resetsPerSecond = 5_000;
 /** The rate and burst limit for frames that carry no request data. */
 const idleFramesPerSecond = 10_000;
 /**
- * The number of control frames that each sent or received DATA frame exempts from the limit. Busy clients legitimately send many
- * control frames: grpc-go measures the round trip with a PING after DATA, and the gRPC C core sends a WINDOW_UPDATE with every
- * write.
+ * Each DATA frame, sent or received, allows this many extra control frames that don't count toward the limit. Busy clients
+ * legitimately send many control frames: grpc-go measures the round trip with a PING after DATA, and the gRPC C core sends a
+ * WINDOW_UPDATE with every write.
  */
 const idleFramesPerData = 4;
 
@@ -28,7 +28,9 @@ export class FloodGuard {
     this.#idleFrames = new TokenBucket({ ratePerSecond: idleFramesPerSecond, burstSeconds: 1 }, nowMs);
   }
 
-  /** Counts a stream that was rejected, or reset before its response. Throws ConnectionError above the limit. */
+  /**
+   * Counts a stream that was rejected, or that was reset before it got a response. Throws ConnectionError if the limit is exceeded.
+   */
   reset(nowMs: number): void {
     charge(this.#resets, nowMs, 'too many stream resets');
   }
@@ -38,7 +40,7 @@ export class FloodGuard {
     this.#freeFrames = Math.min(this.#freeFrames + idleFramesPerData, idleFramesPerSecond);
   }
 
-  /** Counts a frame that carries no request data. Throws ConnectionError above the limit. */
+  /** Counts a frame that carries no request data. Throws ConnectionError if the limit is exceeded. */
   idleFrame(nowMs: number): void {
     if (this.#freeFrames > 0) this.#freeFrames--;
     else charge(this.#idleFrames, nowMs, 'too many control or empty frames');

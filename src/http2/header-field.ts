@@ -1,7 +1,8 @@
 /** An HPACK header field (RFC 7541, 4.1) and its validation for requests (RFC 9113, 8.2). */
 
 /**
- * The kind is computed once per field, because indexed fields recur in every call. `malformed` fields are invalid in any request.
+ * The category of a header field. It's computed once per field, because every call reuses the same indexed fields. A `malformed`
+ * field is invalid in any request.
  */
 export type FieldKind = 'pseudo' | 'regular' | 'malformed';
 

@@ -11,7 +11,7 @@ const fieldsMax = 128;
 
 export class HpackDecoder {
   readonly #table = new DynamicTable();
-  /** Incremented on every change to the dynamic table. Identical blocks are equivalent only within one generation. */
+  /** Incremented on every change to the dynamic table. After such a change, the same bytes may decode to different fields. */
   generation = 0;
   #bytes: Buffer = Buffer.allocUnsafe(0);
   #at = 0;
@@ -39,7 +39,7 @@ export class HpackDecoder {
       const field = first >= 0x80 ? this.#indexed() : this.#literal(first);
       listBytes += field.size;
       count++;
-      // A few bytes can reference a long field many times, so stop collecting at the limits.
+      // A small block can expand to a huge list by repeatedly referencing a long field, so stop collecting fields at the limits.
       if (listBytes <= listBytesMax && count <= fieldsMax) fields.push(field);
     }
     return listBytes <= listBytesMax && count <= fieldsMax ? fields : undefined;

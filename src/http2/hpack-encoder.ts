@@ -7,7 +7,10 @@ import { staticTable, tableBytesMax } from './hpack-table.ts';
 
 export type Field = readonly [name: string, value: string];
 
-/** Frequently sent fields. Keep them few and short, because all instances on a server must fit in any client's dynamic table. */
+/**
+ * Frequently sent header fields. Keep them few and short, because all of a server's `RepeatedFields` together must fit in a
+ * client's dynamic table.
+ */
 export class RepeatedFields {
   readonly fields: readonly Field[];
 

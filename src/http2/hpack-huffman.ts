@@ -21,7 +21,9 @@ const codeBits: readonly number[] = [
  * symbol, the higher bits hold that symbol plus one. The entry is -1 for EOS.
  */
 const steps = new Int32Array(256 * 16);
-/** Marks the nodes at which a string may end. There, the leftover bits are a prefix of EOS that is at most seven bits long. */
+/**
+ * Marks the tree nodes at which a string may end: those where the leftover bits are a prefix of EOS and at most seven bits long.
+ */
 const mayEnd = new Uint8Array(256);
 
 build();

@@ -93,7 +93,8 @@ export class Output {
   send(stream: SendingStream): void {
     this.#sending.add(stream);
     if (this.#sending.size === 1) this.resume();
-    // The other streams are blocked on the connection window, which doesn't apply to headers.
+    // The other streams are waiting for the connection window. Headers aren't flow-controlled, so this stream may still be able to
+    // send.
     else if (!this.isCongested) this.#step(stream);
   }
 
@@ -219,7 +220,7 @@ export class Output {
     this.#buffer = noBytes;
     const isKept = buffer.length <= keptBufferBytes;
     this.#socket.write(buffer.subarray(0, length), () => {
-      // A TLS socket reports only asynchronously that it has consumed the buffer.
+      // The buffer can be reused. On a TLS socket, this callback is the first sign that the bytes have been consumed.
       if (isKept && this.#buffer === noBytes) this.#buffer = buffer;
       for (const listener of waiting) listener();
       this.resume();

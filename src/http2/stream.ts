@@ -37,7 +37,10 @@ export interface StreamHost {
   forget(stream: Http2Stream): void;
 }
 
-/** How many bytes count as progress. The minimum keeps a client from pinning a response in memory by reading one byte at a time. */
+/**
+ * The number of bytes that a client must read for the stream to count as making progress. Without this minimum, a client could pin
+ * a response in memory by reading one byte at a time.
+ */
 const movedBytes = 16 * 1024;
 
 interface Piece {

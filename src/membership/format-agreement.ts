@@ -73,7 +73,8 @@ export class FormatAgreement {
       this.consider();
       for (const format of onDemand) format.changed();
     };
-    // Announce a format only once it's on disk, because peers rely on older releases rejecting this data directory.
+    // Announce a format only after it has been saved to disk. Peers take the announcement as a guarantee that older releases will
+    // refuse to open this data directory.
     identity.onFormatStored((format) => {
       this.#stored = format;
       this.#tell();
@@ -89,7 +90,7 @@ export class FormatAgreement {
     closing.onFormatWanted(consider);
     for (const each of onDemand) each.follow({ consider, obstacles: () => this.#obstaclesTo(each.format) });
     peers.onViewChange(consider);
-    // A node without peers never sees a change, so it decides now.
+    // A node without peers gets none of these events, so check once now.
     consider();
   }
 
@@ -98,7 +99,9 @@ export class FormatAgreement {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
 
-  /** Adopts the format of a peer whose handshake was accepted, because the peer may already send records in that format. */
+  /**
+   * Raises this store's format to that of a newly accepted peer, because the peer may already be sending records in that format.
+   */
   greeted(peer: Hello): void {
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
@@ -108,8 +111,8 @@ export class FormatAgreement {
   consider(): void {
     const { identity, layout } = this.#deps;
     const reads = this.#target();
-    // If any member may already write a format, so may this node. This spares a new store from waiting for every member, some of
-    // which may be unreachable.
+    // If any member may already write a format, so may this node. A new store therefore doesn't have to wait to hear from all
+    // members, some of which may be unreachable.
     const written = Math.max(...layout.others.map(({ id }) => writtenIn(this.#newsOf(id))));
     if (written > this.writable && written <= identity.format) this.#noteWritten(written);
     if (this.writable >= reads) return;
@@ -163,7 +166,7 @@ export class FormatAgreement {
   #formatsOf(node: string): StorageFormats | undefined {
     const handshake = this.#deps.peers.processOf(node);
     if (handshake === undefined) return undefined;
-    // A handshake may report a format that isn't on disk yet, but gossip never does.
+    // Take the store's format from gossip, which reports it only after it is saved to disk. A handshake may report it earlier.
     return { reads: newestFormatOf(handshake), holds: formatIn(this.#newsOf(node), handshake.generation) };
   }
 

@@ -29,7 +29,7 @@ export class FormatOnDemand {
   readonly #waiting = new Set<() => void>();
   #outlook: FormatNegotiationView | undefined;
   #isTaken = false;
-  /** The obstacles at the time of the last rejected request. */
+  /** The reasons why the last rejected request couldn't use the format, such as `n3 is not up`. */
   #rejectedFor = '';
 
   constructor(dependencies: FormatOnDemandDependencies) {
@@ -41,8 +41,8 @@ export class FormatOnDemand {
   }
 
   /**
-   * True if a request is waiting for the format, or another member's store has the format. A request that was rejected no longer
-   * counts, so it doesn't prevent a downgrade.
+   * True if a request is waiting for the format, or if another member's store already has the format. A request stops counting once
+   * it is rejected, so a failed request can't trigger a later upgrade.
    */
   get isWanted(): boolean {
     return this.#isTaken || this.#waiting.size > 0;

@@ -1,4 +1,7 @@
-/** Tracks whether a starting node has joined. It joins once its peers have responded or, if required, have approved its store. */
+/**
+ * Tracks whether a starting node has joined. Normally, a node has joined once its peers have responded. If its store needs
+ * approval, the node must wait for that approval instead.
+ */
 
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -7,7 +10,7 @@ import type { Logger } from '../observe/log.ts';
 export interface JoiningDependencies {
   readonly env: Env;
   readonly log: Logger;
-  /** The nodes that must approve this node's store before it serves any requests. Usually empty. This wait has no timeout. */
+  /** The nodes that must approve this node's store before this node serves requests. Usually empty. Approval has no timeout. */
   readonly judges: ReadonlySet<NodeId>;
   /** Describes the condition for approval. Completes the log message "this node will not serve requests until n1, n2 ...". */
   readonly assessment: string;
@@ -63,7 +66,9 @@ export class Joining {
     if (this.#awaited.delete(node) && this.#awaited.size === 0) this.#join();
   }
 
-  /** Stops waiting for a former member. If its approval was required, the members in `notAccepted` must approve instead. */
+  /**
+   * Stops waiting for a node that has left. If that node had to approve the store, waits for the members in `notAccepted` instead.
+   */
   left(node: NodeId, notAccepted: readonly NodeId[]): void {
     if (!this.#awaited.has(node)) return;
     if (this.isChecked) for (const other of notAccepted) this.#awaited.add(other);

@@ -50,8 +50,8 @@ type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
 /** The delay between two probes of one address. */
 const retryMs = 1_000;
 /**
- * How long the duplicate ID alarm lasts after a rejection. A rejected process reconnects more often than this, so the alarm stays
- * active for as long as that process runs.
+ * How long the duplicate ID alarm stays active after a duplicate process is rejected. That process reconnects at shorter intervals
+ * than this, so the alarm lasts for as long as the process runs.
  */
 const duplicateAlarmMs = 10_000;
 
@@ -61,7 +61,7 @@ export class PeerLocator {
   readonly #configured: ReadonlyMap<string, MemberAddress>;
   readonly #seeds: readonly Endpoint[];
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
-  /** The last address that each member has announced, if it differed from the address that this node was using. */
+  /** For each member, the last address that it announced that differed from the address this node was using for it. */
   readonly #announced = new Map<string, MemberAddress>();
   /** For each endpoint, a function that cancels the probe in flight or the delay before the next probe. */
   readonly #probes = new Map<string, () => void>();
@@ -231,9 +231,9 @@ export class PeerLocator {
   }
 
   /**
-   * Two clusters may have the same ID and node names, and differ only in their addresses. If a peer's first cluster map has
-   * different addresses than this node's, the peer is accepted only if its store is empty, is the one that this node last saw, or
-   * is a copy of that store.
+   * Returns true if the peer appears to belong to another cluster. Two clusters may have the same ID and node names, and differ
+   * only in their addresses. So if the two nodes have different addresses in their initial cluster maps, the peer's store is
+   * checked. The store must be empty, be the store that this node last saw on that peer, or be a copy of that store.
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;

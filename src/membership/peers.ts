@@ -46,7 +46,7 @@ const backgroundBytesMax = 16 * 1024 * 1024;
 const suspectPenaltyMs = 60_000;
 /** How many heartbeat intervals a starting node waits for its peers. This is enough for a handshake and barely delays startup. */
 const joinIntervals = 2;
-/** How long a former member stays connected. Its calls are rejected for using an old map, which prompts it to fetch the new one. */
+/** How long a former member stays connected. During this time, its calls fail with a stale map error, so it fetches the new map. */
 const formerMemberGraceMs = 10_000;
 
 interface Links {
@@ -177,10 +177,10 @@ export class Peers {
   }
 
   /**
-   * Resolves when every peer has accepted or rejected the first handshake or proved unreachable, or after two heartbeat intervals
-   * at the latest. By then, any reachable peer has detected whether this store was rolled back, so no dots may be assigned earlier.
-   * If the store has data from another replica ID, the promise instead stays pending until all `judges` have approved the store.
-   * `checked` then becomes true.
+   * Resolves once the first handshake with every peer has succeeded or failed, or after two heartbeat intervals. The handshakes let
+   * peers detect whether this store was rolled back, so this node must not assign dots until the promise resolves.
+   * If the store has data from another replica ID, there is no timeout. The promise resolves, and `checked` becomes true, only when
+   * all `judges` have approved the store.
    */
   get joined(): Promise<void> {
     return this.#joining.joined;
@@ -353,7 +353,7 @@ export class Peers {
     for (const member of layout.others) if (!this.#links.has(member.id)) this.#connect(member);
     if (gone.length > 0) this.#forget(gone);
     this.#locator.membersChanged();
-    // Defer the notification, because listeners query components that receive the new map after this one.
+    // Defer the notification, because listeners query other components, and those components haven't received the new map yet.
     env.timers.endOfTick(() => this.#viewChanged());
   }
 

@@ -1,4 +1,7 @@
-/** Applies the rules in `core/membership/store-validity.ts`: stops this node's store, and rejects the invalid stores of peers. */
+/**
+ * Applies the rules in `core/membership/store-validity.ts`. Stops this node's store if it is invalid, and rejects peers whose
+ * stores are invalid.
+ */
 
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { exclusionBy, isLost, mustDiscard, type StoreIds } from '../core/membership/store-validity.ts';
@@ -13,7 +16,7 @@ export interface StoreGuardDependencies {
   readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
-  /** Records a peer's store, and returns the reason to reject it if it predates garbage-collected deletions. */
+  /** Records a peer's store. Returns a rejection reason if that store has missed deletions that were garbage-collected. */
   readonly exchangeLog: { greeted(node: NodeId, store: Hello): string | undefined };
   /** Fetches a peer's newer cluster map. */
   readonly learnFrom: (node: NodeId) => Promise<void> | undefined;
@@ -62,7 +65,7 @@ export function guardStore(
         const message = `${reason}. Restart the node: it will quarantine its data directory, start empty and rebuild from its peers`;
         identity.outdate(new EngineError('outdated', message)).catch(onFailed);
       };
-      // If the map can't be fetched, the peer's next rejection leads to another attempt.
+      // Fetch the peer's newer map before deciding. If the fetch fails, it is retried the next time the peer rejects this node.
       if (peer.mapNumber > layout.version) void learnFrom(nodeId(peer.nodeId))?.then(decide);
       else decide();
     },

@@ -1,6 +1,7 @@
 /**
  * Detects peer stores that were rolled back below the file system, for example by restoring a volume or machine snapshot. Such a
- * store can't detect the rollback itself. Its peers can, because they have seen a later watermark than the one it had at startup.
+ * store can't detect the rollback itself. Other nodes can, because the watermark that the store reports at startup is lower than a
+ * watermark that it reported earlier.
  *
  * There are no false positives, because a node announces a watermark only once it's on stable storage. A rollback goes undetected
  * if no running peer has seen the store, or if the store lost only the writes since its last watermark (about 1.5 s of writes).
@@ -12,7 +13,8 @@ interface Heard {
   /** The greatest watermark that any process of this store has sent. */
   greatest: number;
   /**
-   * The result of the rollback check for each generation. It's never recomputed, because later processes send higher watermarks.
+   * The result of the rollback check for each process, by generation. Each process is checked only once, because a repeated check
+   * would compare its startup watermark with the higher watermarks that have arrived since.
    */
   readonly verdicts: Map<number, string | undefined>;
 }
@@ -22,14 +24,15 @@ interface Heard {
  */
 const storesMax = 4_096;
 
-/** The maximum number of processes to track per store. Far fewer than this can still have frames in flight. */
+/** The maximum number of processes to track per store. It far exceeds the number of processes that can have frames in flight. */
 const openingsMax = 16;
 
 export class StoreWitness {
   readonly #stores = new Map<number, Heard>();
 
   /**
-   * Records a watermark that this node saw before it restarted. The peer process that sent the watermark is exempt from the check.
+   * Restores a peer's watermark that this node saw before this node restarted. The peer process that sent the watermark is exempt
+   * from the rollback check.
    */
   remember(replicaId: number, generation: number, mark: number): void {
     const heard = this.#stores.get(replicaId) ?? { greatest: 0, verdicts: new Map() };
@@ -50,8 +53,8 @@ export class StoreWitness {
       this.#stores.set(replicaId, heard);
     }
     const { greatest, verdicts } = heard;
-    // A dead process's handshake may arrive after its successor has announced later watermarks. So each process is checked once,
-    // against the watermarks that were known when it first appeared.
+    // A handshake from a dead process may arrive late, after the restarted peer has announced higher watermarks. To avoid a false
+    // positive, check each process only once, against the watermarks that were known when the process was first seen.
     if (verdicts.has(generation)) return verdicts.get(generation);
     const seconds = Math.ceil((greatest - openedAtMark) / 1_000_000);
     // 0 means that the process doesn't report a watermark.

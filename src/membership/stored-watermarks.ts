@@ -17,8 +17,8 @@ export class StoredMarks {
   readonly #heard = new Map<string, Heard>();
 
   /**
-   * Records a watermark from the process that responds at the node's address, replacing the watermark of any other store. If that
-   * process is already dead, its successor's responses will replace the entry again.
+   * Records a watermark from a heartbeat response. The response comes from the node's address, so it replaces any watermark from a
+   * different store. If the sender has since died, responses from the node's next process will correct the entry.
    */
   answered(process: Process & { readonly nodeId: string }, mark: number): void {
     const heard = this.#heard.get(process.nodeId);
@@ -31,7 +31,7 @@ export class StoredMarks {
     const heard = this.#heard.get(process.nodeId);
     if (heard?.process.replicaId === process.replicaId) {
       if (mark > heard.mark) heard.mark = mark;
-      // A late frame from a dead process must not replace the watermark of its successor's store.
+      // A late frame from a dead process must not overwrite the watermark that a newer process has reported for a different store.
     } else if (heard === undefined || !startedBefore(process, heard.process)) {
       this.#heard.set(process.nodeId, { process, mark });
     }

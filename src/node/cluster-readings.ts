@@ -2,7 +2,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { ClusterMetrics } from '../observe/cluster-metrics.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
-/** Connects the cluster metrics to their sources. They are read only during a scrape. */
+/** Connects the cluster metrics to their sources. The values are computed only when the metrics are scraped. */
 export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {
   readMembership(metrics, parts);
   readRepair(metrics, parts);

@@ -19,7 +19,9 @@ export interface Foundation {
   readonly log: Logger;
   readonly metrics: Metrics;
   readonly layout: ClusterLayout;
-  /** Hashes record keys. It caches the last hash, because the coordinator and then the local replica hash the same key. */
+  /**
+   * Hashes record keys. It caches the last result, because the local replica hashes the same key right after the coordinator does.
+   */
   readonly keyHash64: Hash64;
   /** Counts the client requests in flight, across all parts that accept requests. */
   readonly admission: Admission;

@@ -33,8 +33,8 @@ export interface JoinedCluster {
   /** The configuration with the members and buckets of the cluster. */
   readonly config: Config;
   /**
-   * The value for `NodeOverrides.joined`. It's absent for a founding member that can't reach any other member, which starts from
-   * its configuration file instead.
+   * The value for `NodeOverrides.joined`. It's absent if this node is a founding member and can't reach any other member. The node
+   * then starts from its configuration file instead.
    */
   readonly joined?: ClusterMap;
 }
@@ -115,7 +115,10 @@ export async function joinCluster(
 
 interface Stored {
   readonly map?: ClusterMap | undefined;
-  /** Whether the node has ever served requests from this data directory. If it has and there is no map, it's a founding member. */
+  /**
+   * Whether the node has ever served requests from this data directory. A node that has done so but has no stored map is a founding
+   * member.
+   */
   readonly hasServed: boolean;
 }
 
@@ -133,15 +136,16 @@ function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster
 function heardOf(config: Config, { map, hasServed }: Stored, joined: ClusterMap): JoinedCluster {
   if (map !== undefined || !hasServed || joined.number === 1)
     return { config: underMap(config, joined), joined };
-  // A founding member's data is placed according to map 1 until the node adopts the newer map.
+  // This node is a founding member, so its data is still placed according to map version 1. Start with that version's
+  // configuration. The node adopts the newer map afterward.
   const text = JSON.stringify({ ...JSON.parse(joined.origin), node: config.node });
   const { cluster, members, buckets } = parseConfig({ file: { name: 'map 1 of the cluster', text } }).config;
   return { config: { ...config, cluster, members: withOwnAddress(config, members), buckets }, joined };
 }
 
 /**
- * Asks the seeds for a newer map that this member may have missed. The node starts even if no seed responds. Otherwise, all nodes
- * would wait for each other after a full shutdown.
+ * Asks the seeds for a newer map that this member may have missed. The node starts even if no seed responds. If it waited for a
+ * response, all nodes would wait for each other after a full cluster shutdown.
  */
 async function askSeeds(
   dependencies: { readonly env: Env; readonly network: Network },

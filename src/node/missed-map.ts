@@ -1,4 +1,6 @@
-/** Handles a rejected caller that has a newer cluster map than this node. This happens after this node loses its disk. */
+/**
+ * Handles the case in which this node rejects a caller that has a newer cluster map. This happens after this node loses its disk.
+ */
 
 import { decodeAddress, type MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -10,7 +12,8 @@ import type { Foundation } from './foundation.ts';
 export type LearnFrom = (node: NodeId, address?: MemberAddress) => Promise<void> | undefined;
 
 /**
- * Fetches the newer map from the caller or a known member. If that fails, the node stops and tells the operator to use `--join`.
+ * Fetches the newer map from the caller or a known member. If this node has no way to get the map, it stops and tells the operator
+ * to use `--join`.
  */
 export async function followMissedMap(
   { log, layout }: Foundation,
@@ -19,14 +22,16 @@ export async function followMissedMap(
   learnFrom: LearnFrom,
 ): Promise<void> {
   if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
-  // A node that knows of no other members stops immediately. Otherwise, it would acknowledge writes without replicating them.
+  // If this node knows of no other members, skip the fetch and stop. Otherwise, it would acknowledge writes without replicating
+  // them.
   if (layout.others.length > 0) {
     const address = decodeAddress(caller.address);
     const learning = layout.others.map(({ id }) => learnFrom(id));
     if (address !== undefined) learning.push(learnFrom(caller.nodeId as NodeId, address));
     await Promise.all(learning);
-    // If the fetch failed, the next handshake triggers another attempt. But a caller on release 0.2.0 doesn't announce its address,
-    // so an empty node would retry forever if all the members that it knows are gone. Stop the node in that case.
+    // A failed fetch is normally retried on the next handshake. But release 0.2.0 doesn't announce its address, so this node can't
+    // fetch from such a caller unless it's a known member. If this node is empty and all the members that it knows of are gone, it
+    // would retry forever, so stop it instead.
     const isStuck = address === undefined && !layout.isMember(caller.nodeId);
     if (!isStuck || layout.newest > 1 || identity.openedAtMark > 0) return;
   }

@@ -115,7 +115,7 @@ function reasonWithoutVote({ storeRebuild, storeCatchUp, layout }: NodeParts): s
 const hintShareAlarming = 0.8;
 /**
  * Anti-entropy should succeed with every live peer in each interval. An alarm is raised after this many intervals without success,
- * or after one minute if that is longer.
+ * but no sooner than after one minute.
  */
 const intervalsAlarming = 10;
 const exchangeMsAlarming = 60_000;
@@ -137,8 +137,8 @@ function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config):
 }
 
 /**
- * Returns the time since the last successful exchange with the least recently synced peer. Ignores peers that haven't been synced
- * since this node started.
+ * Returns the time since the last successful anti-entropy exchange with the peer that has gone longest without one. Ignores peers
+ * that have had no successful exchange since this node started.
  */
 function oldestExchangeMs({ antiEntropy, env }: NodeParts): number | undefined {
   const ages = antiEntropy
@@ -190,7 +190,7 @@ export function snapshotOf(
   };
 }
 
-/** Connects the gauges to their sources. They are read only during a scrape. */
+/** Connects the gauges to their sources. The values are computed only when the metrics are scraped. */
 export function readGauges(
   metrics: Metrics,
   parts: NodeParts,

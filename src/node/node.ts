@@ -54,7 +54,8 @@ export class Node {
     const { layout } = parts;
     layout.onChange((map, before) => {
       const { id } = layout.self;
-      // If the node is removed in any other way, the store stops with an error (membership/store-guard.ts).
+      // This is a clean removal. If the node is removed before transferring all its data, membership/store-guard.ts stops the store
+      // with an error.
       if (!layout.isMember(id) && hasTransferredAllData(id, map, before)) this.#removed.resolve();
     });
   }
@@ -149,8 +150,8 @@ export class Node {
   async #join(givenUp: Promise<unknown> | undefined): Promise<void> {
     const { peers, store } = this.#parts;
     await peers.start(this.#parts.peerCalls);
-    // Wait for the peers before saving a new watermark. Otherwise, the new watermark could hide a rollback that no peer has had a
-    // chance to detect. The wait ends immediately if a peer rejects the store.
+    // Let the peers check this store for a rollback before saving a new watermark, because the new watermark could hide the
+    // rollback. The wait ends immediately if a peer rejects the store.
     const failure = await Promise.race([
       peers.joined,
       this.#failed.promise,

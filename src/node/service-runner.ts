@@ -41,13 +41,14 @@ export class ServiceRunner {
     await this.#watermark.save();
   }
 
-  /** Calls `drain` to finish the clients' requests. The store may be closed when this resolves. */
+  /** Stops the services, and calls `drain` to finish the clients' requests. Once this resolves, it's safe to close the store. */
   async stop(drain: () => Promise<void>): Promise<void> {
     const stopping = this.#controlServices.map((service) => service.stop());
     await drain();
     stopping.push(...this.#dataServices.map((service) => service.stop()));
-    // Closing the peer links fails the services' calls in flight. The links must also close before the store does. Otherwise, a
-    // write that the closed store rejects could still reach a peer, and the next process would reuse that write's dot.
+    // Closing the peer links aborts any calls that the services still have in flight. The links must also be closed before the
+    // store. Otherwise, a write could reach a peer even though the closed store rejects it, and this node would reuse that write's
+    // dot after a restart.
     await this.#parts.peers.stop();
     await Promise.all(stopping);
     // The trees are saved last, after every service that can change a record has stopped.

@@ -42,10 +42,10 @@ export async function adoptStoredMap(
   if (isLost(map, { replicaId, formerReplicaId: former?.replicaId ?? 0 }))
     throw removedNode(map, layout.self.id, config.storage.path);
   layout.adopt(map);
-  // A node that joined got its members and buckets from the map.
+  // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;
   const { buckets } = map.present;
-  // Addresses are left out of the comparison, because the configured ones are still used to find members.
+  // Don't compare addresses, because the node still uses the addresses in its configuration to find members.
   const members = membersAt(map.present.members, ({ id }) =>
     config.members.find((member) => member.id === id),
   );

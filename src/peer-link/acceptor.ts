@@ -11,7 +11,7 @@ export interface AcceptorDependencies {
   readonly hello: () => Hello;
   readonly isMember: (nodeId: string) => boolean;
   readonly admit?: Admit | undefined;
-  /** Called for a caller that fails the common checks, unless its certificate belongs to another node. */
+  /** Called when a caller fails the common checks in `hello.ts`. Not called if the caller presents another node's certificate. */
   readonly onMismatch?: (hello: Hello) => void;
 }
 
@@ -22,7 +22,7 @@ export interface AcceptorOptions {
   readonly streamsMax?: number;
 }
 
-/** A channel-specific reason to reject a caller. The flags tell the caller to stop using its store. */
+/** A channel-specific reason to reject a caller. `setBack` and `outdated` tell the caller to stop using its store. */
 export type Rejection = Pick<HelloReply, 'refusal'> & Partial<Pick<HelloReply, 'setBack' | 'outdated'>>;
 
 /** Tracks the incoming streams of one channel. The channel reads and writes their frames. */

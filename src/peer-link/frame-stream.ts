@@ -63,7 +63,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   #frameListener: ((frame: Uint8Array) => void) | undefined;
   /** The bytes that arrived before a listener was registered. Their size is bounded by the stream's flow control window. */
   #unread: Buffer[] | undefined = [];
-  /** Runs after the unread frames are delivered, if the stream ended before then. */
+  /** If the stream ended while frames were still unread, this callback handles the end after those frames are delivered. */
   #onceRead: (() => void) | undefined;
   /** The total size of the frames that are waiting for flow control or for the socket. */
   #pendingBytes = 0;

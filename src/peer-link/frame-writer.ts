@@ -72,7 +72,9 @@ export class FrameWriter {
     this.#bytes.set(value, this.at);
   }
 
-  /** Prepends a tag and a length to the bytes from `at` to `end`. An empty field is written too, as a `oneof` member requires. */
+  /**
+   * Prepends a tag and a length to the bytes from `at` to `end`. Even an empty field is written, because `oneof` members need that.
+   */
   close(field: number, end: number): void {
     this.#varint(end - this.at);
     this.#tag(field, lengthType);

@@ -34,8 +34,8 @@ import type {
 } from './served-calls.ts';
 
 /**
- * Error replies can push the queued replies above `bytesInFlightMax`. The peer is disconnected when they exceed this multiple of
- * that limit.
+ * A peer is disconnected when its queued replies exceed `bytesInFlightMax` times this factor. The queue can grow beyond
+ * `bytesInFlightMax` because error replies are always queued.
  */
 const hardBoundFactor = 2;
 
@@ -220,9 +220,9 @@ export class IncomingStream {
       );
       return;
     }
-    // For calls that need a joined node, such as forwarded writes, measure the timeout from the earliest possible arrival time.
-    // Once the caller has timed out, another node may coordinate the write, and it must not be applied twice. A late merge is
-    // harmless.
+    // For `needsJoined` calls, such as forwarded writes, measure the timeout from the earliest time that the frame could have
+    // arrived. After the caller times out, another node may coordinate the same write, so starting late could apply the write
+    // twice. Other calls, such as merges, are harmless if they start late.
     const isMade = peerCalls[call.$case].needsJoined;
     const deadlineMs = (isMade ? arrivedMs : receivedMs) + timeoutMs;
     const { env, handlers } = this.#deps;
@@ -236,9 +236,9 @@ export class IncomingStream {
     const held = this.#callBytesInFlight + this.#replyBytesWaiting;
     if (
       this.callsInFlight >= this.#limits.callsInFlightMax ||
-      // A single call may exceed the limit. Otherwise it could never run.
+      // A call that is larger than the limit is accepted when nothing else is in flight. Otherwise, it could never run.
       (held > 0 && held + bytes > this.#limits.bytesInFlightMax) ||
-      // Fault injection is safe here, because the call hasn't started and the reply says so.
+      // Fault injection is safe here, because the call hasn't started, and OVERLOADED tells the caller that it wasn't executed.
       env.rarePath('replica-overloaded')
     ) {
       this.#counters.overloaded++;
@@ -310,8 +310,8 @@ export class IncomingStream {
       reply = replicaError(ReplicaError_Kind.KIND_INVALID, message);
       bytes = replyBytes(reply);
     }
-    // A small read can produce a large reply, so check the limit again. Only reads may be rejected after they have run, because
-    // they have no side effects.
+    // A small read request can produce a large reply, so check the limit again. Reads have no side effects, so they are the only
+    // calls that can safely be rejected after running.
     if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
       this.#counters.overloaded++;
       reply = replicaError(

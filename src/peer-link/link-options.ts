@@ -13,8 +13,8 @@ export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloT
   /** After a rejected handshake, the next attempt is delayed by 50% to 100% of this time. Default 5 s. */
   readonly rejectedRetryMs?: number;
   /**
-   * The connection is closed if calls are pending and nothing arrives for this long. Default 5 s. Keepalive pings show only that
-   * the connection is alive, not that this stream is.
+   * The connection is closed if calls are pending and nothing arrives for this long. Default 5 s. Keepalive pings aren't enough,
+   * because they can succeed even if the stream is stuck.
    */
   readonly silentMsMax?: number;
   /** The maximum total size of queued calls. Default 16 MiB. Further calls end as `not-sent` with `queue-full`. */

@@ -330,7 +330,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       },
     },
     background: false,
-    // The peers must check the store first, because a store that was rolled back would have forgotten its Paxos promises.
+    // Wait until the peers have checked this store for a rollback, which would have erased some of its Paxos promises.
     needsJoined: true,
   },
   leadKey: {

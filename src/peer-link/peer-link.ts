@@ -50,7 +50,7 @@ interface Call {
   readonly bytes: number;
   readonly startedMs: number;
   readonly deadlineMs: number;
-  /** The version of the cluster map that placed the key. */
+  /** The version of the cluster map that was used to route the call. */
   readonly placedBy: number;
   readonly callback: (outcome: CallOutcome) => void;
   state: 'queued' | 'sent' | 'ended';
@@ -149,7 +149,7 @@ export class PeerLink {
     this.#dialer.redial();
   }
 
-  /** Disconnects if a change of this node's handshake has made the peer incompatible. */
+  /** Disconnects if a change to this node's handshake has made the peer incompatible. */
   recheck(): void {
     const rejection = this.peer && incompatibility(this.peer, this.#deps.hello());
     if (rejection !== undefined) this.#dialer.disconnect({ reason: 'refused', message: rejection });
@@ -185,10 +185,10 @@ export class PeerLink {
 
   /**
    * Sends a call, batched with the other calls of this tick. `callback` is called exactly once, and never synchronously. The bytes
-   * in `body` must not change until then. Without a connection, the call fails at the end of this tick, so that the caller can try
-   * other replicas without waiting.
+   * in `body` must not change until `callback` runs. Without a connection, the call fails at the end of this tick, so that the
+   * caller can try other replicas without waiting.
    *
-   * `placedBy` is the version of the cluster map that placed the key. A peer that uses a different map doesn't execute the call.
+   * `placedBy` is the version of the cluster map that was used to route the call. A peer with a different map doesn't execute it.
    */
   call(
     body: CallBody,
@@ -234,7 +234,7 @@ export class PeerLink {
     if (!this.connected) return this.#dialer.isClosed ? 'closed' : 'not-connected';
     if (bytes > this.#options.callBytesMax) return 'too-large';
     if (this.#calls.size >= this.#options.callsInFlightMax) return 'queue-full';
-    // A single call may exceed the limit. Otherwise it could never be sent.
+    // A call that is larger than the limit is accepted when the queue is empty. Otherwise, it could never be sent.
     if (this.#queuedBytes > 0 && this.#queuedBytes + bytes > this.#options.queueBytesMax) return 'queue-full';
     return undefined;
   }
@@ -410,10 +410,10 @@ export class PeerLink {
       if (this.#isNewRejection(message)) this.#deps.onRejected?.(message);
     }
     this.#silence.heard(this.#env.clock.monotonicMs(), false);
-    // Report the state change first, so that a coordinator that learns of a lost call doesn't choose this peer again.
+    // Report the disconnect before failing the calls, so that their coordinators don't choose this peer again.
     this.#tell({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
-    // The peer may have rejected this node because this node is not a member in the peer's newer map.
+    // The peer may have rejected the handshake because it has a newer cluster map that doesn't list this node.
     const peer = reply?.self;
     if (peer !== undefined && peer.clusterId === this.#deps.hello().clusterId)
       this.#noteMapVersion(peer.mapNumber);
@@ -441,7 +441,7 @@ export class PeerLink {
   }
 }
 
-/** Returns the time left, but at least 1 ms. The peer would treat 0 as expired, which only the local timer may decide. */
+/** Returns the time left, but at least 1 ms. The peer treats 0 as expired, and that decision belongs to the local timer. */
 function remainingMs(call: Call, nowMs: number): number {
   return Math.max(1, Math.min(timeoutMsMax, Math.floor(call.deadlineMs - nowMs)));
 }

@@ -33,7 +33,7 @@ export class PeerServer {
   readonly #acceptor: Acceptor;
   /** The streams that have completed the handshake, by node ID. */
   readonly #byNode = new Map<string, IncomingStream>();
-  /** For each node, the last process that was disconnected in favor of the process that responds at the node's address. */
+  /** For each node, the last process that was disconnected because a different process was responding at that node's address. */
   readonly #displaced = new Map<string, Hello>();
   readonly #isNewRejection = firstOccurrences(1_000);
 
@@ -120,7 +120,7 @@ export class PeerServer {
     };
   }
 
-  /** Returns true if the caller must yield to the connected process. If their order is unknown, the latest connection wins. */
+  /** Returns true if the caller is older than the connected process and must be rejected. If in doubt, the caller is accepted. */
   #isOlder(hello: Hello, connected: Hello): boolean {
     const { nodeId } = hello;
     const responding = this.#deps.responding?.(nodeId);
@@ -129,8 +129,9 @@ export class PeerServer {
     // Keep rejecting a displaced process. Otherwise, two live processes would keep replacing each other.
     if (displaced !== undefined && isSameProcess(hello, displaced) && !responses) return true;
     if (!startedBefore(hello, connected)) return false;
-    // The order is certain only if both processes use the same store. With two stores, the clock may have moved backward after the
-    // disk was wiped, or the old disk may be in use again. So the process that responds at the node's address wins.
+    // The caller appears to be older, but that is certain only if both processes use the same store. If the stores differ, the
+    // clock may have moved backward after a disk wipe, or the node may have gone back to its old disk. In that case, accept the
+    // caller if it is the process that responds at the node's address.
     if (!responses || hello.replicaId === connected.replicaId) return true;
     this.#displaced.set(nodeId, connected);
     return false;

@@ -18,7 +18,7 @@ export interface SecureSocketsDependencies {
 
 export interface SecureSocketsOptions {
   readonly names: NodeNameOptions;
-  /** True if outgoing connections use TLS. The gate controls incoming connections. */
+  /** True if outgoing connections use TLS. Incoming connections are controlled by the peer port's `Gate`. */
   readonly connectsSecurely: boolean;
 }
 
@@ -35,7 +35,7 @@ export function secureSockets(
       // RFC 6066 doesn't allow IP addresses here.
       servername: isIP(host) === 0 ? host : '',
       ALPNProtocols: ['h2'],
-      // Verify the node name instead of the host name, because a client may run on the same host.
+      // Verify the node name instead of the host name, because a client on the same host could have a certificate for that host.
       checkServerIdentity: (_host, { subject, subjectaltname }) => {
         const caller = callerOf(String(subject?.CN ?? ''), subjectaltname);
         const problem = nodeNameProblem(caller, nodeAt(address), names);

@@ -9,14 +9,17 @@ export interface CallContext {
   readonly node: string;
   /** The monotonic time at which the caller stops waiting for the reply. */
   readonly deadlineMs: number;
-  /** The version of the cluster map that placed the key. This node was serving that map when the call started. */
+  /**
+   * The version of the cluster map that the caller used to route the call. This node was using the same map when the call started.
+   */
   readonly placedBy: number;
 }
 
 /** The part of `ClusterLayout` that is needed to serve calls. */
 export interface ServedLayout {
   /**
-   * The map version that calls must use in order to be served. It's 0 while no calls are served because a newer map is being saved.
+   * The map version that a call must use in order to be served. It's 0 while a newer map is being saved, and no calls are served
+   * during that time.
    */
   readonly serving: number;
   /** The version of the newest map that this node has. */

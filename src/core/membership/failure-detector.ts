@@ -29,7 +29,7 @@ export interface FailureDetectorOptions extends SuspicionOptions {
   readonly watchedMax: number;
   /** The interval between calls to `look`. */
   readonly lookMs: number;
-  /** If a call to `look` is later than this, the detector assumes that this process stalled. */
+  /** If a call to `look` is late by more than this amount, the detector assumes that this process stalled. */
   readonly stallMs: number;
 }
 
@@ -81,7 +81,7 @@ export interface ProbeCounts {
 
 interface Watched {
   readonly suspicion: PeerSuspicion;
-  /** The incarnation that this node's verdict refers to while the peer is not up. */
+  /** The incarnation of the peer that this node names in its verdict. Used only while the peer is suspect or failed. */
   accusedIncarnation: number;
   accusedMs: number;
 }
@@ -94,7 +94,7 @@ const unaccused = { state: 'up', reason: 'none of its monitors suspects it' } as
 const probersMax = 2;
 /** A local timer that fires at least this late raises the local health score. */
 const timerLateMs = 250;
-/** How often gossiped verdicts are reevaluated, because their authors may have failed since. */
+/** How often gossiped verdicts are reevaluated. A verdict stops counting if the node that published it fails. */
 const weighMs = 1_000;
 
 /** All times are monotonic milliseconds. */
@@ -347,8 +347,8 @@ export class FailureDetector {
   }
 
   /**
-   * Detects a local stall, after which received responses may still be unread. Restarts the silence measurements, and suspends
-   * checks until peers have had time to respond to new heartbeats.
+   * Detects that this process has stalled, in which case its sockets may hold unread responses. After a stall, restarts the silence
+   * measurements and suspends checks until peers have had time to respond to new heartbeats.
    */
   #detectStall(nowMs: number): boolean {
     const { lookMs, stallMs, acceptablePauseMs } = this.#options;
@@ -385,7 +385,10 @@ export class FailureDetector {
     this.#actions.push({ kind: 'announce', incarnation: this.#incarnation });
   }
 
-  /** Renews this node's verdict if the peer has refuted it but is still silent. Does so at most once per `suspicionMs`. */
+  /**
+   * Publishes a new verdict if the peer refuted the previous one but still isn't responding. Does so at most once per
+   * `suspicionMs`.
+   */
   #renewVerdict(node: string, peer: Watched, nowMs: number): void {
     if (peer.suspicion.state === 'up' || nowMs - peer.accusedMs < this.#options.suspicionMs) return;
     const incarnation = this.#hearsay.incarnationOf(node);
@@ -400,7 +403,7 @@ export class FailureDetector {
     for (const [node, { suspicion, accusedIncarnation }] of this.#watched) {
       const { state } = suspicion;
       if (state === 'up' || verdicts.length === verdictsMax) continue;
-      // Don't report a peer that has never responded as suspect, because this node may have only just started.
+      // If a suspect peer has never responded, don't publish a verdict, because this node may have only just started.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
       // A peer that rejects this node is alive, and may not know yet that this node is a member.
       if (suspicion.rejects) continue;

@@ -46,7 +46,10 @@ export interface GossipStateCounters {
   unknownMembers: number;
   /** Generations that were more than a day ahead of this node's clock. */
   futureGenerations: number;
-  /** Digests that claimed a newer state for this node than it has. They describe an earlier process whose clock was ahead. */
+  /**
+   * Digests that showed a newer state for this node than its actual state. Such a digest describes an earlier process of this node
+   * that ran with its clock set ahead.
+   */
   ownEntriesClaimed: number;
   /** Deltas that were out of order or had too many entries. */
   rejectedDeltas: number;
@@ -273,7 +276,8 @@ export class GossipState {
       return undefined;
     }
     if (member === this.#own && isNewer({ generation, version }, member)) {
-      // The digest describes an earlier process whose clock was ahead. Take a higher generation to supersede it.
+      // The digest describes an earlier process of this node that ran with its clock set ahead. Supersede it with a higher
+      // generation.
       this.counters.ownEntriesClaimed++;
       member.generation = generation + 1;
       this.#revision++;

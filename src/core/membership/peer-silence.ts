@@ -12,7 +12,7 @@ export class PeerSilence {
   readonly #silentMsMax: number;
   /** The start of the current silence. */
   #sinceMs: number | undefined;
-  /** The length of the silence when the last pending call timed out. The next call resumes the measurement from this value. */
+  /** How long the peer had been silent when the last pending call timed out. The next call resumes counting from this value. */
   #beforeMs = 0;
   #probed = false;
 

@@ -73,7 +73,7 @@ interface Probe {
 const nothing: SuspicionStep = { kind: 'nothing' };
 /** How long a recovery counts as recent. */
 const recoveryWindowMs = 60_000;
-/** The maximum number of consecutive responses that a failed peer needs to recover. */
+/** The upper limit on how many consecutive responses are required before a failed peer is considered up again. */
 const recoveryResponsesMax = 5;
 /** A silence of this many times `acceptablePauseMs` always indicates a failure, regardless of past jitter or local health. */
 const pausesMax = 4;
@@ -139,7 +139,7 @@ export class PeerSuspicion {
 
   /** Records a heartbeat response. `regular` is true for a periodic heartbeat. */
   answered(nowMs: number, regular: boolean, retryBudget: number): SuspicionStep {
-    // An outage, real or suspected, is not a valid sample of the peer's response intervals.
+    // Don't sample an interval that spans a real or suspected outage, because it isn't typical of the peer.
     if (this.phi(nowMs, retryBudget) >= this.#options.suspectPhi) {
       this.#phi.interrupt();
       this.#responsesInRow = 0;
@@ -183,7 +183,7 @@ export class PeerSuspicion {
     }
   }
 
-  /** Restarts the silence measurement after a local stall, which says nothing about the peer. */
+  /** Restarts the silence measurement after this process has stalled. Silence during a local stall says nothing about the peer. */
   restart(nowMs: number): void {
     this.#phi.restart(nowMs);
     this.#accusedMs = undefined;

@@ -15,7 +15,7 @@ export interface PhiAccrualOptions {
   readonly intervalMs: number;
   /** The number of intervals to keep. Default 1,000. */
   readonly samplesMax?: number;
-  /** The minimum standard deviation, so that one brief delay doesn't raise suspicion of a very regular peer. Default 100 ms. */
+  /** The minimum standard deviation. Without it, one brief delay would make a very punctual peer look suspect. Default 100 ms. */
   readonly deviationMsMin?: number;
   /** The maximum standard deviation, so that jitter can't delay detection indefinitely. Default: unlimited. */
   readonly deviationMsMax?: number;
@@ -35,7 +35,7 @@ export class PhiAccrual {
   #squares = 0;
   /** The start of the current silence. */
   #heardMs: number;
-  /** The arrival time of the last periodic heartbeat, or `undefined` if the next one must not produce a sample. */
+  /** The arrival time of the last periodic heartbeat, or `undefined` if the current interval must not be sampled. */
   #regularMs: number | undefined;
 
   constructor(options: PhiAccrualOptions, nowMs: number) {

@@ -45,8 +45,9 @@ export function encodeFormatEntry(format: number, generation: number, written: n
 /**
  * Returns the newest format that a member may write, according to its gossip entry. Older releases omit this field.
  *
- * If one member may write a format, then all members may, because every store had that format at the time and newer stores have
- * adopted it. For the same reason, an entry from an earlier process is still valid.
+ * If one member may write a format, then all members may. A member starts writing a format only after every existing store has been
+ * upgraded to it, and stores that are created later adopt the format too. For the same reason, the entry remains valid after the
+ * member restarts.
  */
 export function writtenIn(news: string | undefined): number {
   const written = Number((news ?? '').split(' ')[2]);
@@ -54,8 +55,8 @@ export function writtenIn(news: string | undefined): number {
 }
 
 /**
- * Returns the format of a member's store, according to its gossip entry. An entry from an earlier process is ignored, because that
- * process may have had a different store. Releases that publish no entry have the first format.
+ * Returns the format of a member's store, according to its gossip entry. An entry that was published before the member's last
+ * restart is ignored, because it may describe a different store. If there is no valid entry, returns `firstFormat`.
  */
 export function formatIn(news: string | undefined, generation: number): number {
   const [format, teller] = (news ?? '').split(' ').map(Number);

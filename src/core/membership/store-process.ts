@@ -1,6 +1,7 @@
 /**
- * Identifies and orders the processes of a node by their handshakes. After a power or network failure, old connections look alive
- * for a few seconds, and frames from a dead process may arrive after frames from its successor.
+ * Uses handshakes to tell whether two connections come from the same process of a node, and if not, which process started first.
+ * After a power or network failure, old connections look alive for a few seconds, so frames from a dead process may arrive after
+ * frames from the restarted one.
  */
 
 export interface StoreProcess {
@@ -29,13 +30,15 @@ export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
 
 /**
  * Returns true if the process `one` started before `other` on the same node. Start times are compared only as a last resort,
- * because the wall clock may have moved backward:
+ * because the wall clock may have moved backward.
  *
- * - Processes of the same store are ordered by `openedAtMark`, because every process saves a higher watermark before it serves
- *   requests. If the watermarks are equal, a process died before saving its own, and the result is false.
- * - If one store's former ID is the other store's replica ID, the store with the former ID is considered newer. This rule is wrong
- *   if the node later went back to the old disk.
- * - Start times are compared if the stores are unrelated (one was wiped or replaced), or if the store had no watermark yet.
+ * Two processes that used the same store are ordered by `openedAtMark`, because every process saves a higher watermark before it
+ * serves requests. Equal values mean that a process died before saving a watermark, and the result is then false.
+ *
+ * If store B's former replica ID is store A's replica ID, then B was derived from A and is considered newer. This rule gives the
+ * wrong answer if the node later went back to A's disk.
+ *
+ * Start times are used if the stores are unrelated (the disk was wiped or replaced), or if the store had no watermark yet.
  */
 export function startedBefore(
   one: Omit<HandshakeStore, 'formerMark'>,

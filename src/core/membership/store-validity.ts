@@ -32,8 +32,9 @@ export function exclusionBy(
 /**
  * Whether a node must discard its store and rebuild it, after a peer has rejected the store as outdated.
  *
- * A store that was declared lost must not automatically restart empty, because several such stores could form a quorum that reports
- * existing keys as absent. A newer map may declare this store lost, so the result is false while the peer has a newer map.
+ * The result is false if the cluster has declared the store lost. If several lost stores automatically restarted empty, they could
+ * form a quorum that reports existing keys as absent. The result is also false if the peer has a newer cluster map than this node,
+ * because that map may declare the store lost.
  */
 export function mustDiscard(
   map: Pick<ClusterMap, 'number' | 'lost'>,
@@ -43,7 +44,7 @@ export function mustDiscard(
   return peerMapNumber <= map.number && !isLost(map, own);
 }
 
-/** Returns the nodes that must accept a store before it serves any requests, plus a reason to append to the log message. */
+/** Returns the nodes that must approve this node's store before it can serve requests, and log text that explains the wait. */
 export function approversOf(
   store: { readonly former: object | undefined; readonly layoutWitnesses: readonly NodeId[] },
   layout: { readonly sharingNodes: ReadonlySet<NodeId> },

@@ -1,7 +1,7 @@
 /**
- * Decides whether a node may adopt a newer cluster map from a nonmember. This lets a node find its cluster after all the members
- * that it knows were replaced. But the nonmember may belong to another cluster with the same ID, or to a clone of this one, and
- * adopting its map would replace this cluster's members, buckets and permissions.
+ * Decides whether a node may adopt a newer cluster map from a nonmember. A node needs to do this to find its cluster again if every
+ * member that it knows of has been replaced. The risk is that the nonmember belongs to another cluster with the same ID, or to a
+ * clone of this cluster. Adopting that cluster's map would overwrite this cluster's members, buckets and permissions.
  */
 
 import { type ClusterMap, membersOf } from '../cluster-map/cluster-map.ts';
@@ -23,9 +23,10 @@ export function mayAdoptMap(node: NodeSituation, stranger: NodeId, offered: Know
   const members = membersOf(offered).map(({ id }) => id);
   if (offered.partitions !== node.map.partitions || !members.includes(stranger)) return false;
   const isFresh = node.isNewStore && node.map.number === 1;
-  // A node that can reach a member gets new maps from that member. A new store is an exception, because the members that it can
-  // reach may all have been wiped too.
+  // If any member is reachable, this node gets new maps from that member instead. The exception is a node with a new store, because
+  // the reachable members may all have been wiped too.
   if (offered.origin === node.map.origin) return isFresh || !node.isAnyMemberUp;
-  // The origin includes the members' addresses, so it may differ if this node was both wiped and moved.
+  // A map's origin is the configuration that the cluster was created from, including the members' addresses. The two origins may
+  // therefore differ if this node was wiped and also moved to a new address.
   return isFresh && !node.hasMetMember && !node.isAnyMemberUp && members.includes(node.self);
 }

@@ -1,6 +1,7 @@
 /**
- * A verdict is a node's report that a peer it monitors is suspect or failed. Gossip carries it to the nodes that don't monitor that
- * peer, and to the peer itself, which can refute it (SWIM: Das, Gupta, Motivala, DSN 2002, section 4.2).
+ * A verdict is a node's report that one of its monitored peers is suspect or failed. Gossip carries the verdict to the nodes that
+ * don't monitor that peer. It also reaches the peer itself, which can then refute the verdict (SWIM: Das, Gupta, Motivala, DSN
+ * 2002, section 4.2).
  *
  * Verdicts are secondhand, so they never determine the state or the phi of a directly monitored peer.
  */

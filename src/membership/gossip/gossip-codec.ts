@@ -1,7 +1,7 @@
 /**
  * A single-pass codec for `GossipRequest` and `GossipResponse` in peer.proto. `gossip-codec.test.ts` checks it against the
  * generated code. In a large cluster, a node exchanges the digests of a thousand members every second, and usually nothing has
- * changed. Received digests therefore stay encoded until they have been compared with this node's own.
+ * changed. Received digests are therefore compared with this node's digests as raw bytes, and decoded only if they differ.
  */
 
 import { MalformedError } from '../../core/binary.ts';
@@ -108,7 +108,7 @@ export class GossipCodec {
     return encodeFrame(handshake, digests, deltas);
   }
 
-  /** The digests of a response identify the entries that the responding node wants. */
+  /** Encodes a response. Its `digests` field identifies the entries that the responding node wants. */
   encodeResponse({ hello, digests, deltas }: GossipFrame<HelloReply>): Uint8Array {
     const handshake = hello === undefined ? undefined : HelloReply.encode(hello).finish();
     return encodeFrame(handshake, deltas, digests);
@@ -260,7 +260,7 @@ class FrameReader {
   readonly #bytes: Uint8Array;
   #at = 0;
   #end: number;
-  /** The tag of the next field, or 0 when that field has been read. */
+  /** The tag of the current field, or 0 once the caller has consumed that field. */
   #tag = 0;
 
   constructor(bytes: Uint8Array) {

@@ -44,7 +44,7 @@ export class GossipServer {
     }
     if (deltas !== undefined) exchange.take(deltas);
     if (digests === undefined) return;
-    // Disconnect a peer that isn't reading its responses, because they would fill this node's memory. The peer can reconnect.
+    // Disconnect a peer that isn't reading. Otherwise, unsent responses would fill this node's memory. The peer can reconnect.
     if (!this.#send(stream, { hello: reply, ...exchange.response(digests) })) this.acceptor.close(stream);
   }
 

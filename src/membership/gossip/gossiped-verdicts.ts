@@ -46,8 +46,8 @@ export class GossipedVerdicts implements VerdictBoard {
   }
 
   /**
-   * Republishes this node's verdicts. Must be called periodically, because a peer that restarts and stays silent needs a verdict
-   * with its new generation.
+   * Republishes this node's verdicts. Must be called periodically. A verdict applies to only one generation of a peer, so it needs
+   * updating if the peer restarts but still doesn't respond.
    */
   refresh(): void {
     this.publish(this.#published);

@@ -62,7 +62,7 @@ export class NodeGossip {
     const { env, network, layout, stateOf, onRejected } = dependencies;
     const { self } = layout;
     const ids = this.#memberIds();
-    // The configuration of a thousand members is a hundred times larger than the updates, so send only its digest.
+    // Send only a digest of the configuration. With a thousand members, the full text is a hundred times larger than the updates.
     const hello = (): Hello => ({
       ...dependencies.hello(),
       configuration: JSON.stringify({ layoutDigest: dependencies.layoutDigest() }),
@@ -171,7 +171,7 @@ export class NodeGossip {
     this.state.set('layout', this.#deps.layoutDigest());
   }
 
-  /** Publishes the facts immediately, and schedules the next update. */
+  /** Publishes the entries that `facts` returns, and schedules the next update. */
   #publishFacts(): void {
     const { env, facts, layout } = this.#deps;
     for (const [key, value] of Object.entries(facts?.() ?? {})) this.state.set(key, value);

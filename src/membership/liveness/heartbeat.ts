@@ -20,7 +20,7 @@ import type { HeartbeatSample } from './liveness.ts';
 /** `stopping`: the peer closed the channel gracefully. `refused`: the peer is alive, but the handshake was rejected. */
 export type ChannelEnd = 'broken' | 'stopping' | 'refused';
 
-/** The state that both ends of a control stream use to report on their own store and to check the other end's store. */
+/** The state that each end of a control stream uses to describe its own store and to check the store at the other end. */
 export interface HeartbeatState {
   /** Returns this node's hybrid clock, in microseconds. */
   readonly hybridMicros: () => number;
@@ -30,7 +30,7 @@ export interface HeartbeatState {
   readonly witness?: StoreWitness;
   /** Records the watermarks of peers. */
   readonly marks?: StoredMarks;
-  /** Returns the reason to reject a peer's store, if it predates deletions that this node has garbage-collected. */
+  /** Returns a rejection reason if the peer's store has missed deletions whose tombstones this node has garbage-collected. */
   readonly outdated?: (peer: Hello) => string | undefined;
 }
 
@@ -40,7 +40,7 @@ export interface HeartbeatDependencies extends DialerDependencies, HeartbeatStat
   readonly onProbed?: (results: readonly ProbeResult[]) => void;
   /** Called when the peer has proof that this node's store was rolled back. */
   readonly onSetBack?: (reason: string) => void;
-  /** Called when this node's store predates deletions that the peer has garbage-collected. */
+  /** Called when this node's store has missed deletions whose tombstones the peer has garbage-collected. */
   readonly onOutdated?: (reason: string, peer: Hello) => void;
   readonly onOpen?: (peer: Hello) => void;
   /** Called for every rejected handshake, lost connection and failed connection attempt. */
@@ -55,8 +55,9 @@ export interface HeartbeatOptions extends DialTarget {
   /** The maximum delay before later attempts. Default 2 s. */
   readonly backoffMsMax?: number;
   /**
-   * A connection with no heartbeat response for this long is replaced. Default 3 s. Because of TCP's exponential backoff, the old
-   * connection could stay silent after an outage for about as long as the outage lasted. A new connection has no such delay.
+   * If a connection gets no heartbeat response for this long, it is replaced. Default 3 s. After a network outage ends, TCP's
+   * exponential backoff can keep the old connection silent for about as long as the outage lasted. A new connection has no such
+   * delay.
    */
   readonly silentMsMax?: number;
 }
@@ -234,7 +235,8 @@ export class Heartbeat {
   #connected(peer: Hello, response: HeartbeatResponse): void {
     this.#deps.onOpen?.(peer);
     this.#beat();
-    // Pending probes need a new heartbeat. The handshake may predate them, in which case its response doesn't count.
+    // Send a new heartbeat for the pending probes. A probe accepts only responses to heartbeats that were sent after it started,
+    // and the handshake may have been sent earlier.
     if (this.#waiting.size > 0) this.#send({ regular: false });
     this.#receive(response, peer);
   }

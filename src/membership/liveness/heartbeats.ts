@@ -27,7 +27,9 @@ export interface HeartbeatsDependencies {
   readonly admit: Admit;
   /** Called when a peer has proof that this node's store was rolled back. */
   readonly onSetBack: (reason: string) => void;
-  /** Called for every handshake. Returns the reason to reject a store that predates garbage-collected deletions. */
+  /**
+   * Called for every handshake. Returns a rejection reason if the peer's store has missed deletions that were garbage-collected.
+   */
   readonly outdated: (peer: Hello) => string | undefined;
   /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
@@ -87,8 +89,8 @@ export class Heartbeats {
       admit: dependencies.admit,
       onMismatch,
       probe: (node, done) => {
-        // Time out before the requester does. The requester then gets a negative result instead of silence, which it would take as
-        // a sign of its own poor health.
+        // Time out before the node that requested the probe does, so that it gets a negative result. If the requester got no
+        // response at all, it would conclude that it is unhealthy itself.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
@@ -112,7 +114,7 @@ export class Heartbeats {
     }
   }
 
-  /** Forgets a former member. The `StoreWitness` keeps tracking its store, which may come back under another node ID. */
+  /** Forgets a former member. The `StoreWitness` keeps tracking that member's store, which may come back under another node ID. */
   forget(node: NodeId): void {
     this.#marks.forget(node);
     this.#server.acceptor.closeNonMembers();
@@ -178,7 +180,8 @@ export class Heartbeats {
           this.#events.opened(id);
         },
         onBroken: (reason, end) => {
-          // Emit the event first, because the log level of the resulting state change depends on whether the peer is stopping.
+          // Emit the event before notifying the detector. The event says whether the peer is stopping, which determines the level
+          // at which the detector's state change is logged.
           this.#events.broken(id, end === 'stopping');
           detector.channelBroken(id, 'control', reason, end === 'refused');
         },

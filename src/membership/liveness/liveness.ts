@@ -93,7 +93,7 @@ export interface AccrualLivenessOptions {
   readonly watchedMax?: number;
   /** How often peers are checked for silence. Default 100 ms. */
   readonly lookMs?: number;
-  /** If a check runs later than this, the event loop is assumed to have stalled. Default 1 s. */
+  /** If a check is late by more than this amount, the event loop is assumed to have stalled. Default 1 s. */
   readonly stallMs?: number;
 }
 

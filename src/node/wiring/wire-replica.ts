@@ -128,7 +128,8 @@ export async function wireReplica(
     storedBytes.layoutChanged();
   });
   store.records.onCorrupt((recordKey) => {
-    // Evict the cached copy. The tree no longer includes the corrupt record, so that copy must not be used in its place.
+    // Evict the cached copy of the record. The Merkle tree treats a corrupt record as missing, so the cache must not serve it
+    // either.
     recordCache.delete(nameOf(recordKey));
     trees.damaged(recordKey);
     closing.resetHistory();

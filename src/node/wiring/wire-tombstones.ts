@@ -1,4 +1,4 @@
-/** Constructs tombstone garbage collection. The policy comes first, because the replica needs it to serve requests. */
+/** Constructs tombstone garbage collection. `TombstonePolicy` is built first, because the replica needs it to serve requests. */
 
 import type { Config } from '../../config/config.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
