@@ -21,7 +21,7 @@ import { Quotas } from './quotas.ts';
 
 export interface AccessControlDependencies {
   readonly clock: Clock;
-  /** The current cluster map and the members that share the quotas. A changed policy must be a new object. */
+  /** The current cluster map and the members that share the quotas. To change the policy, replace the `access` object. */
   readonly layout: {
     readonly map: { readonly clusterId: string; readonly access?: AccessPolicy | undefined };
     readonly members: { readonly length: number };
@@ -195,7 +195,7 @@ class PresentedCaller implements CallerRights {
       // Streams can't wait for verification, so verify in the background. A stream continues until its token is found invalid.
       void jwt?.verify(token);
       const found = jwt?.resultOf(token);
-      // Keep a valid result until a new one arrives, even if the verifier has evicted it.
+      // Keep using the last valid result until there is a new result, even if the verifier has evicted the token from its cache.
       if (found !== undefined) this.#verified = found.kind === 'valid' ? found : undefined;
       return found ?? this.#verified;
     };

@@ -63,7 +63,7 @@ export class JwtVerifier implements BackgroundService {
     const known = this.#valid.get(name) ?? this.#invalid.get(name);
     if (known !== undefined && this.#isCurrent(known)) return undefined;
     let checking = this.#checking.get(name);
-    // Previously valid tokens are exempt from the limit, because an attacker can't create them.
+    // A token that was valid before is exempt from the concurrency limit, because an attacker can't forge such a token.
     const hasRoom = this.#valid.has(name) || this.#checking.size - this.#waiting < checkingMax;
     if (checking === undefined && hasRoom) {
       checking = this.#check(token).then((checked) => {

@@ -59,7 +59,7 @@ export class KeySet {
   /** Loads the keys for the first time. Resolves even if that fails, because clients can still use other credentials. */
   async start(): Promise<void> {
     await this.#read();
-    // The first token with an unknown key may trigger a read immediately.
+    // Don't count the initial load toward `pauseMs`, so that the first token with an unknown key can trigger a reload immediately.
     this.#readMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -98,7 +98,7 @@ export class KeySet {
     return await this.#keys(header, token);
   };
 
-  /** Reloads the keys after a token named an unknown key. Returns undefined if they were just loaded or the provider is down. */
+  /** Reloads the keys because a token names an unknown key. Returns undefined if a reload is too soon or the last one failed. */
   readAgain(): Promise<void> | undefined {
     // Don't wait for a provider that may be hung, because the client needs the remaining time to try another node.
     if (this.isFailing) return undefined;

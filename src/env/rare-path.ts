@@ -53,7 +53,7 @@ export type RarePath =
   | 'scan-page-of-one'
   /** Watchers receive one changed key at a time. */
   | 'watch-piece-of-one'
-  /** An anti-entropy exchange ends one second after its last read, as if there were many keys. */
+  /** An anti-entropy exchange finishes one second late, as if it had many keys to compare. */
   | 'comparison-ends-late'
   /** An anti-entropy exchange lists one key per request. */
   | 'comparison-page-of-one'

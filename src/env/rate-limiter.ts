@@ -12,7 +12,7 @@ export class RateLimiter {
     this.#bucket = new TokenBucket({ ratePerSecond }, env.clock.monotonicMs());
   }
 
-  /** Charges `cost`, and resolves when the debt is paid or `signal` is aborted. */
+  /** Takes `cost` tokens from the bucket. Resolves when the balance is no longer negative, or when `signal` is aborted. */
   async take(cost: number, signal?: AbortSignal): Promise<void> {
     const { clock, timers } = this.#env;
     this.#bucket.charge(cost, clock.monotonicMs());

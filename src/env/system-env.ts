@@ -10,7 +10,8 @@ export function systemEnv(): Env {
   return {
     clock: {
       monotonicMs: () => performance.now(),
-      // timeOrigin + now() wouldn't follow clock adjustments. The hybrid clock makes equal times unique.
+      // timeOrigin + now() wouldn't follow clock adjustments. Milliseconds are precise enough, because the hybrid clock breaks
+      // ties.
       wallMicros: () => Date.now() * 1000,
     },
     timers: {

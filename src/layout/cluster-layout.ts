@@ -37,7 +37,7 @@ type Replicas = readonly NodeId[];
 /** The replicas of every partition for one owner class. */
 interface Owners {
   readonly present: Placement;
-  /** During a membership change, the target placement. In the cleanup phase, the former placement. */
+  /** The target placement in the copy and joint phases of a membership change, and the old placement in the cleanup phase. */
   readonly other: Placement | undefined;
   /** The replicas of each partition, computed on first use. */
   readonly byPartition: (PartitionOwners | undefined)[];
@@ -91,7 +91,7 @@ export class ClusterLayout implements Layout {
     return this.#map;
   }
 
-  /** The map with the members' current addresses. It's not the agreed map, so it must not be stored. */
+  /** A copy of the map with the members' current addresses. Never store this copy, because the cluster has not agreed on it. */
   get locatedMap(): ClusterMap {
     return mapAt(this.#map, ({ id }) => (id === this.self.id ? this.self : this.#relocated.get(id)));
   }
@@ -105,7 +105,9 @@ export class ClusterLayout implements Layout {
     return this.#map.number;
   }
 
-  /** The map version that a call must carry to be served. It's 0 while a newer map is being stored, which blocks all calls. */
+  /**
+   * The map version that a call must carry to be served. While a newer map is being stored, the value is 0 and no call is served.
+   */
   get serving(): number {
     return this.#serving;
   }
@@ -184,8 +186,8 @@ export class ClusterLayout implements Layout {
   };
 
   /**
-   * Returns true if a node is a replica only in the `other` placement. In the copy and joint phases, this means that the node is
-   * gaining the partition.
+   * Returns true if the node is a replica of the partition in the `other` placement but not in the `present` one. In the copy and
+   * joint phases of a membership change, this means that the node is gaining the partition.
    */
   isComing(ownerClass: OwnerClass, partition: PartitionId, node: NodeId): boolean {
     const { present, other } = this.#ownersFor(ownerClass);
@@ -268,7 +270,9 @@ export class ClusterLayout implements Layout {
     return nodes;
   }
 
-  /** Decides whether data that was written under a stored layout may be served under map 1. */
+  /**
+   * Decides whether this node may serve its data under the configured layout (map 1). `written` is the layout stored with the data.
+   */
   decide(written: string | undefined): LayoutDecision {
     return decideLayout(written, ownershipOf(this, this.buckets.values()), this.hash64);
   }
@@ -286,7 +290,10 @@ export class ClusterLayout implements Layout {
     }
   }
 
-  /** Stops serving calls until `adopt` is called, so that map version `next` is stored after all accepted writes. */
+  /**
+   * Stops serving calls until `adopt` is called. This ensures that every write accepted under the current map reaches the disk
+   * before the new map does. `next` is the version of the new map.
+   */
   holdCalls(next: number): void {
     this.#serving = 0;
     this.#newest = next;
@@ -357,7 +364,8 @@ export class ClusterLayout implements Layout {
     if (owners === undefined) {
       const { present, change } = this.#map;
       const copies = copiesOf(ownerClass, this.step);
-      // The other arrangement may have fewer members than the default replication factor, if no bucket uses that default.
+      // The other placement may have fewer members than the default replication factor. This is allowed if no bucket uses the
+      // default.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
       owners = {

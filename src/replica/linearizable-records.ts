@@ -34,7 +34,7 @@ export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
   readonly crc32: (bytes: Uint8Array) => number;
-  /** Leaders may only use ballots above this one. See `ClusterMap`. */
+  /** Returns the lower bound on ballots. Leaders must use a higher ballot. See `ClusterMap`. */
   readonly roundsFrom: () => number;
   /** Returns the elapsed time since this store received an expiring record. */
   readonly ageMs: (key: AskedKey, record: Uint8Array) => number;
@@ -42,7 +42,9 @@ export interface LinearizableRecordsDependencies {
   readonly startedAtMicros: number;
 }
 
-/** The maximum number of corruption IDs to track. On overflow, all corrupt records get new IDs and their repairs are redone. */
+/**
+ * The maximum number of corrupt keys to track. Beyond that, every corrupt key gets a new corruption ID and its repair starts over.
+ */
 const corruptionIdsMax = 10_000;
 
 export class LinearizableRecords {
@@ -119,7 +121,8 @@ export class LinearizableRecords {
 
   /** Returns the local record, including pending writes, or `undefined` if it is missing, unreadable or untrusted. */
   own(key: AskedKey): LinearizableRecord | undefined {
-    // Even if a read error was transient, this store may have missed writes that the leader made while the error lasted.
+    // Don't trust the record of a key that has had a read error, even a transient one. This store may have missed writes while the
+    // key was unreadable.
     if (this.#hasOverflowedCorruptionIds) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key);
@@ -135,7 +138,7 @@ export class LinearizableRecords {
     return this.#deps.ageMs(key, newest.bytes);
   }
 
-  /** Adopts another acceptor's promise, because this store will vote alongside that acceptor or replace a store that did. */
+  /** Adopts another acceptor's promise. This is needed when this store joins a partition's acceptors or replaces one of them. */
   async learn(place: KeyPartition, { round, leader, floor }: PartitionPromise): Promise<void> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -192,13 +195,15 @@ export class LinearizableRecords {
   ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (response.kind === 'refused') {
-      // If the rejection is due to a record with a higher ballot than the promised one, that ballot's leader is unknown.
+      // The request may have been rejected because the stored record has a higher ballot than the promise. In that case, the leader
+      // that owns the higher ballot is unknown.
       return { ...response, leader: response.round === round ? leader : undefined };
     }
     if (response.kind === 'damaged') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
-    // Raise the floor, so that an absent key can't match a revision from before a restore or from a deleted bucket.
+    // Raise the revision floor. Otherwise, a revision that was issued before a restore or a bucket deletion could match an absent
+    // key.
     const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }

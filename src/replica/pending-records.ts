@@ -33,7 +33,10 @@ export interface RecordChanges {
     after: Uint8Array | undefined,
     sync: boolean,
   ): void;
-  /** Returns true while the partition is being scanned. `before` must then reflect the disk, including any corruption. */
+  /**
+   * Returns true while the partition is being scanned. During a scan, the `before` argument of `changed` must match what is on
+   * disk, even if that record is corrupt.
+   */
   isWalked(partition: PartitionId): boolean;
 }
 
@@ -64,7 +67,7 @@ export type NewestRecord =
 
 export type ReadRecord = CachedRecord | Exclude<StoredRead, { readonly kind: 'found' }>;
 
-/** A pending change. It omits the decoded record, because retaining that until the write ends costs more than decoding again. */
+/** A pending change. It omits the decoded record, because decoding again is cheaper than keeping the objects in memory. */
 interface Pending extends PendingChange {
   readonly lasting: boolean;
   readonly unread: boolean;
@@ -195,8 +198,8 @@ export class PendingRecords {
   }
 
   /**
-   * Returns a number that changes whenever the key's record is found to be corrupt, and possibly at other times. As long as the
-   * number stays the same, the stored record has not been restored from other replicas.
+   * Returns a number that changes whenever the key's record is found to be corrupt, and possibly at other times. If two calls
+   * return the same number, the record was not restored from other replicas between those calls.
    */
   corruptionOf(recordKey: Uint8Array): number {
     if (this.#corrupt.size === 0) return this.#forgottenCorruption;
@@ -320,9 +323,9 @@ export class PendingRecords {
 
   #ended(pending: Pending, error: unknown): void {
     const { held, bytes, lasting, unread } = pending;
-    // A newer change is pending, so the disk may hold either version.
+    // If the key has a newer pending change, cache nothing, because the disk may hold either version.
     if (held.change !== pending) return;
-    // A failed store rejects all further operations, so no write can build on a record that was never stored.
+    // It's safe to drop a failed change. The store rejects all operations after a failure, so no later write can build on it.
     const isKept = error === undefined && bytes !== undefined && !unread;
     this.#cache.end(pending, isKept ? new CachedRecord(lasting ? bytes : new Uint8Array(bytes)) : undefined);
   }

@@ -100,7 +100,7 @@ export class PlacedRecords {
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
     const place = { recordKey, partition, replication: bucket.replication };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
-    // Report the rejection as corruption, so that the sender consults another node. Here, that node is the leader.
+    // Report the rejection as corruption. This makes the sender turn to the leader, which rewrites the key.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }

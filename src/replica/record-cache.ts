@@ -51,8 +51,8 @@ export class CachedRecord {
   }
 
   /**
-   * Decodes without caching the result, for a caller that is about to replace the record. Keeping the objects until the next write
-   * costs more in GC than decoding again. Throws MalformedError.
+   * Decodes the record without caching the result. Use this when the record is about to be replaced, because keeping the decoded
+   * objects alive would cost more in garbage collection than decoding again. Throws MalformedError.
    */
   decodedOnce(): VersionedRecord {
     return this.#decoded ?? decodeShownRecord(this.record);
@@ -233,7 +233,7 @@ export class RecordCache {
   #renewWhenFull(): void {
     if (this.#young.bytes <= this.#generationBytesMax) return;
     const next = new Generation();
-    // Carry pending changes over. This is rare, because it requires a disk write that outlasts a whole generation.
+    // Move pending changes out of the generation that is being dropped. This is rare, because few disk writes take that long.
     if (this.#old.changes > 0)
       for (const entry of this.#old.entries.values()) if (entry.change !== undefined) next.add(entry);
     this.#old = this.#young;

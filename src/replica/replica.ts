@@ -34,7 +34,7 @@ export interface Identity extends OwnReplica {
   readonly epochsLeft: number;
   /** Resolves when an epoch is available, although another waiter may take it first. */
   ensureEpochs(): Promise<void>;
-  /** Durably records that dots may be sent to other nodes before they are fsynced. It writes only once per run. */
+  /** Durably records that this process may send dots to peers before fsyncing them. Only the first call writes to disk. */
   markBufferedDots(): Promise<void>;
 }
 
@@ -85,12 +85,12 @@ export type MergedRecord =
       /** True if the change is fsynced before the response is sent. */
       readonly synced: boolean;
       /**
-       * The merged record. It is set only if the incoming record added nothing new and contained a write that this replica knows
-       * has been replaced.
+       * The merged record. It is set only if the sender is out of date: the incoming record contains a version that has since been
+       * replaced, and the sender has seen all the writes that this replica has.
        */
       readonly withoutReplaced?: Uint8Array;
     }
-  /** Nothing was stored, because the local record is corrupt and the incoming one may not cover everything that was lost. */
+  /** Nothing was stored, because the local record is corrupt and the incoming record may lack some of the lost versions. */
   | { readonly kind: 'damaged' };
 
 export type KnownWrite =
@@ -210,7 +210,7 @@ export class Replica {
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // A replayed write was applied by an earlier attempt, so it counts as begun even if the next disk read fails.
+      // An earlier attempt already applied a replayed write, so report `begun` even if the disk read below fails.
       begun = replayed;
       // Rewrite a replayed record if the caller wants an fsync, because the first attempt may have been buffered.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);
@@ -253,9 +253,9 @@ export class Replica {
    * Merges a write, repair or hint from another replica and queues the result. It is synchronous unless it has to wait for an
    * epoch. Throws MalformedError or EngineError.
    *
-   * Only a repair with `restoreCorrupt` may replace a corrupt record. Its sender has read the other replicas since the corruption
-   * occurred, and the epoch rule keeps the lost dots from being reused. An ordinary write may lack versions that this replica
-   * acknowledged, so letting it replace the record could break quorum intersection.
+   * Only a repair with `restoreCorrupt` may replace a corrupt record, because its sender read the other replicas after the
+   * corruption occurred. The lost dots are never reused, because this replica starts a new epoch for the key. An ordinary write may
+   * lack versions that this replica acknowledged, so letting it replace the record could break quorum intersection.
    *
    * `placedBy` is the version of the map that the caller used to route the record, and must be the current version. Rejects with
    * WrongLayoutError if the map changes before the record is queued. See `PendingRecords.write` for `unread`.
@@ -273,8 +273,8 @@ export class Replica {
   }
 
   /**
-   * Queues a peer's record as is, without an fsync, for a key that has no local record. Returns `undefined` if the record needs a
-   * full merge, because this replica may already have seen some of its writes. Throws MalformedError.
+   * Queues a peer's record as is, without an fsync, for a key that has no local record. Returns `undefined` if a full merge is
+   * needed because this replica may already have seen some of the writes in the record. Throws MalformedError.
    */
   queueNew(key: PlacedKey, received: Uint8Array): Promise<void> | undefined {
     const { identity, requests } = this.#deps;
@@ -336,8 +336,8 @@ export class Replica {
   }
 
   /**
-   * Returns true if the record is pending or intact on disk. The disk copy of a cached record may have been corrupted since it was
-   * read, so this must be checked before the record is acknowledged again. Throws EngineError.
+   * Returns true if the record is pending or is intact on disk. Call this before acknowledging a cached record again, because the
+   * copy on disk may have been corrupted since the record was cached. Throws EngineError.
    */
   #isStored(key: PlacedKey, held: Extract<CurrentRecord, { kind: 'found' }> | undefined): boolean {
     return held?.stored !== undefined || !this.isCorrupt(key);
@@ -415,8 +415,8 @@ export class Replica {
 const absent: CurrentRecord = { kind: 'absent' };
 
 /**
- * Wraps `identity` so that it takes at most one epoch, which is all that `prepare` guarantees. A write that is decided twice or has
- * several updates must reuse that epoch.
+ * Wraps `identity` so that `nextEpoch` always returns the same epoch. `prepare` guarantees only one available epoch, but a write
+ * may ask for several if it is evaluated twice or contains several updates.
  */
 function withOneEpoch(identity: OwnReplica): OwnReplica {
   const { replica, epochFloor } = identity;

@@ -40,7 +40,9 @@ export interface BucketFill {
 
 const keysPerSlice = 256;
 const microsPerSecond = 1_000_000;
-/** Expiry times are grouped into slots to bound memory. A slot lasts 1 s, or up to TTL / `slotsPerTtl` if that is longer. */
+/**
+ * Expiry times are grouped into slots to limit memory use. A slot spans roughly the TTL divided by this number, and at least 1 s.
+ */
 const slotsPerTtl = 1_024;
 
 export class StoredBytes implements BackgroundService {
@@ -233,7 +235,7 @@ class ExpiringBytes {
   }
 }
 
-/** Returns `undefined` for a record that never expires, and a TTL of 0 for a deleted one. */
+/** Returns the record's expiry, or `undefined` if it never expires. A deleted record has a TTL of 0. */
 function expiryOf(record: Uint8Array): Death | undefined {
   if (!isLinearizableRecord(record)) return deathOfEncoded(record);
   if (!mayGo(record)) return undefined;

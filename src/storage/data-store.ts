@@ -130,7 +130,7 @@ async function openStores(
     flush: () => commit.flush(),
     sizeBytes: () => engine.sizeBytes(),
     async close() {
-      // The clean shutdown flag guarantees that every dot that left this process is on disk at the next start.
+      // Record a clean shutdown. This tells the next run that every dot that this process sent to a peer is also on disk.
       try {
         await identity.endCleanly();
       } catch (error) {

@@ -11,7 +11,7 @@ import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Timer, Timers } from '../env/env.ts';
 
-/** This is frequent enough, because a log file lives for seconds unless writes reach hundreds of MiB per second. */
+/** How often to check for new and deleted files. A log file exists for several seconds except under extreme write load. */
 const pollIntervalMs = 250;
 /** Directories with more files than this are polled less often, because listing them blocks the main thread. */
 const filesPerPoll = 1_000;
@@ -29,7 +29,9 @@ export class DeferredDeletion {
   /** The number of polls to skip. */
   #passes = 0;
 
-  /** Polls a LevelDB directory until `stop`. Keeps at most `openMax` tables open. LevelDB frees the rest under its lock. */
+  /**
+   * Polls a LevelDB directory until `stop` is called. Keeps at most `openMax` tables open. Deleting any other table is still slow.
+   */
   constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
     this.#folder = folder;
     this.#openMax = openMax;
@@ -65,7 +67,7 @@ export class DeferredDeletion {
       try {
         this.#open.set(name, await open(join(this.#folder, name)));
       } catch (error) {
-        // If no more files can be opened, LevelDB frees the remaining files under its lock.
+        // Give up if no more files can be opened. The only cost is that deleting the remaining files is slow.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') return;
       }
     }

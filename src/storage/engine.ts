@@ -65,11 +65,11 @@ export interface StorageEngine {
   removeRange?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
   /** Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. */
   entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]>;
-  /** See `entryBlocks`, which reads the ranges one by one if this method is absent. */
+  /** Reads several ranges in blocks. If an engine omits this method, `entryBlocks` reads the ranges one by one. */
   blocks?(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]>;
   /**
-   * Starts storing large values in separate files, which earlier releases can't read. Returns the size from which a value counts as
-   * large. Absent if the engine has no value files or an earlier release created the directory.
+   * Starts storing large values in separate files, which earlier releases can't read. Returns the minimum size of a large value.
+   * This method is absent if the engine doesn't support value files, or if an earlier release created the directory.
    */
   enableValueFiles?(): number;
   /** Returns the approximate size on disk (or in memory). */

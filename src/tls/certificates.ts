@@ -81,7 +81,10 @@ export class Certificates implements BackgroundService {
     this.#listeners.push(listener);
   }
 
-  /** For each role in the chain, the number of days until the earliest expiration among its certificates. */
+  /**
+   * The days until expiration for each role in the chain (node, intermediate or CA). If a role has several certificates, the
+   * earliest expiration is used.
+   */
   get daysLeft(): readonly (readonly [certificate: string, days: number])[] {
     const days = new Map<string, number>();
     for (const { role, life } of this.#current.chain) {

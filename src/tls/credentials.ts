@@ -78,7 +78,10 @@ export function credentialsOf(texts: CredentialTexts, files: CredentialFiles): C
   };
 }
 
-/** Builds the chain as OpenSSL does. Trusted issuers are preferred, and among renewed certificates, the one that expires last. */
+/**
+ * Builds the certificate chain as OpenSSL does. It prefers trusted issuers. If an issuer has several certificates, it picks the one
+ * that expires last.
+ */
 function chainOf(
   leaf: X509Certificate,
   intermediates: readonly X509Certificate[],

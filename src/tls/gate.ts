@@ -32,8 +32,8 @@ export interface GateOptions {
   /** The ALPN protocol (RFC 7301). */
   readonly protocol: 'h2' | 'http/1.1';
   /**
-   * True if the port serves some unauthenticated requests, in which case its handler reports rejections. By default, the gate
-   * reports them.
+   * True if the port serves some requests without authentication. The port's handler must then report rejections, instead of the
+   * gate.
    */
   readonly servesUnauthenticated?: boolean;
   /**
@@ -41,7 +41,9 @@ export interface GateOptions {
    * connection, or else the oldest handshake, so that idle connections can't lock out clients.
    */
   readonly handshakesMax: number;
-  /** The handshake timeout, measured from when the connection is accepted. It also limits how long a rejected one stays open. */
+  /**
+   * The handshake timeout, measured from when the connection is accepted. It also limits how long a rejected connection stays open.
+   */
   readonly handshakeMsMax: number;
 }
 
@@ -54,8 +56,8 @@ export interface GateDependencies {
 }
 
 /**
- * Takes over a connection. If `problem` is set, the handler must only respond with that error. `report` counts and logs the
- * rejection.
+ * Takes over a connection. If `problem` is set, the connection was rejected, and the handler must do nothing but respond with that
+ * error. Calling `report` counts and logs the rejection.
  */
 export type Enter = (socket: Socket, problem: string | undefined, report?: () => void) => void;
 

@@ -7,8 +7,9 @@ import { connect, createServer, type SecureContext, type SecureContextOptions, t
 export function setServerContext(server: Server, context: SecureContextOptions): void {
   server.setSecureContext(context);
   if (context.allowPartialTrustChain !== true) return;
-  // tls.Server ignores this option (Node 22 to 26), and has no public way to supply a SecureContext for connections without SNI.
-  // If a later Node drops this property, the server requires a root certificate, as OpenSSL does by default.
+  // tls.Server ignores `allowPartialTrustChain` (Node 22 to 26), and has no public way to supply a SecureContext for connections
+  // without SNI. If a future version of Node removes the private `_sharedCreds` property, the server will require a root
+  // certificate, as OpenSSL does by default.
   (server as { _sharedCreds?: SecureContext })._sharedCreds?.context.setAllowPartialTrustChain?.();
 }
 

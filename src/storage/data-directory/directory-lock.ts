@@ -47,7 +47,8 @@ async function takeLock(folder: string): Promise<ClassicLevel> {
     return await openLevel(folder);
   } catch (error) {
     if (engineError(error, '', '').code === 'locked') throw error;
-    // The lock database holds no data, so it can be recreated. destroy() holds the same lock while it deletes.
+    // The lock database holds no data, so it's safe to recreate. destroy() takes the lock first, so it can't delete one that is in
+    // use.
     await ClassicLevel.destroy(folder);
     return openLevel(folder);
   }

@@ -2,10 +2,12 @@
  * Detects a copied data directory. A marker file has two attributes that a copy can't preserve: its inode number and birth time.
  * The device number is not used, because it may change after a reboot or a remount.
  *
- * At each start, the node creates a marker with a new name and removes the old markers, so it also detects an older copy that was
- * restored over the directory. A move within a file system preserves the marker. A move to another disk counts as a copy, which
- * only costs a new replica ID. Two cases go undetected: a volume or machine snapshot, and a copy that is taken while the store is
- * open and then restored over the directory before the next start.
+ * At each start, the node creates a marker with a new name and removes the old markers. This lets the node detect that an older
+ * copy was restored over the directory. Moving the directory within a file system preserves the marker. Moving it to another disk
+ * counts as a copy, but the only consequence is that the store takes a new replica ID.
+ *
+ * Two cases go undetected. One is a volume or machine snapshot. The other is a copy that is taken while the node is running and is
+ * restored over the directory before the node restarts.
  */
 
 import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
@@ -50,7 +52,8 @@ export async function readDirectoryMark(path: string): Promise<DirectoryMark> {
 }
 
 /**
- * Creates a marker. The file is never written after the stat, because some file systems report the change time as the birth time.
+ * Creates a marker. The file must not be modified after its birth time is read, because some file systems report the change time as
+ * the birth time.
  */
 async function makeMark(path: string, folder: string, name: string): Promise<string> {
   const file = await open(join(folder, name), 'wx');

@@ -2,8 +2,9 @@ import { existsSync, lstatSync, mkdirSync, readlinkSync, statSync } from 'node:f
 import { dirname } from 'node:path';
 
 /**
- * Creates `path` and its missing parents, and throws the first `mkdir` error. Avoids Node's `recursive` option, which hangs if the
- * parent exists but allows no children (`/proc`) and reports "no such file" on a read-only file system.
+ * Creates `path` and its missing parents, and throws the first `mkdir` error. Node's `recursive` option is not used, for two
+ * reasons. It hangs under a directory such as `/proc`, where nothing can be created. It also reports a misleading "no such file"
+ * error on a read-only file system.
  */
 export function makeDirectory(path: string): void {
   if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) return;

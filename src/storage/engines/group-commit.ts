@@ -186,7 +186,10 @@ export class GroupCommit {
     this.#flushed = Math.max(this.#flushed, unsynced);
   }
 
-  /** Rejects all further operations with `error`, stores `last`, and then notifies the listeners. Does nothing after a failure. */
+  /**
+   * Rejects all further operations with `error`, writes the operation `last`, and then notifies the failure listeners. Does nothing
+   * if the store has already failed.
+   */
   async stop(error: EngineError, last: EngineOperation): Promise<void> {
     if (this.#failure !== undefined) return;
     this.#rejectAll(error, []);
@@ -199,13 +202,14 @@ export class GroupCommit {
   }
 
   /**
-   * Drains the queue, flushes, and then stores `last`, so `last` can safely record a clean shutdown. Later writes are rejected,
-   * because a power failure could lose them even though the shutdown was recorded as clean. Stores nothing after a failure.
+   * Drains the queue, flushes, and then writes the operation `last`, which can therefore safely record a clean shutdown. Later
+   * writes are rejected, because a power failure could lose them even though the shutdown was recorded as clean. If the store has
+   * failed, `last` is not written.
    */
   async end(last: EngineOperation): Promise<void> {
     this.#ended ??= new EngineError('closed', 'the store is being closed');
     await this.#idle();
-    // An error from this write is reported to the caller of `stop`.
+    // Wait for the final write of `stop`, if there is one. `stop` reports any error from that write to its own caller.
     await this.#stopping?.catch(() => undefined);
     if (this.#failure !== undefined) return;
     await this.#engine.flush();

@@ -18,7 +18,7 @@ export interface StoredEpochs {
   readonly floor: number;
 }
 
-/** The epochs per lease. A key takes one epoch when it is first written here. A restart discards the rest of the block. */
+/** The number of epochs in one lease. Each key uses one epoch when this store first writes it. A restart discards unused epochs. */
 const block = 10_000;
 /** The next block is leased in the background when this many epochs are left. */
 const refillAt = block / 5;
@@ -26,8 +26,8 @@ const refillAt = block / 5;
 const epochMax = 0xffff_ffff;
 
 /**
- * Returns the state that must be durable before the next block is used. The block runs from `firstEpochOf` up to, but not
- * including, `lease`. `firstId` is the ID that the store was created with. Throws after 2^42 keys.
+ * Returns the state to persist before the next block of epochs is used. The block starts at `firstEpochOf` and ends just before
+ * `lease`. `firstId` is the ID that the store was created with. Throws once the store has used all its epochs (2^42 keys).
  */
 export function nextLease(stored: StoredEpochs, firstId: number, env: Env): StoredEpochs {
   // Fault injection point. Safe because a lease may have any size and is stored before it is used.
@@ -38,7 +38,7 @@ export function nextLease(stored: StoredEpochs, firstId: number, env: Env): Stor
     !isFull || next !== firstId,
     'this store has run out of epochs for new keys; restart the node with an empty data directory to rebuild it from its peers',
   );
-  // Fault injection point. Safe because no dot uses the next ID yet. It costs one more entry in each vector clock.
+  // Fault injection point. Switching IDs early is safe because no dot uses the next ID yet. It adds one entry to each vector clock.
   const isUsedUp = isFull || (next !== firstId && env.rarePath('epochs-used-up'));
   return isUsedUp
     ? { replicaId: next, lease: 1 + size, floor: 0 }
@@ -53,7 +53,9 @@ export class EpochLease implements OwnReplica {
   #next: number;
   #refill: Promise<void> | undefined;
 
-  /** `stored` is this run's lease, which is already durable and starts where `before` ended. See `nextLease` for `firstId`. */
+  /**
+   * `stored` is the durable lease for this run. It starts where the previous lease, `before`, ended. See `nextLease` for `firstId`.
+   */
   constructor(
     env: Env,
     {
@@ -75,7 +77,7 @@ export class EpochLease implements OwnReplica {
     return this.#stored.replicaId as ReplicaId;
   }
 
-  /** The lowest usable epoch. An actor of `replica` with a lower epoch must not issue more dots. */
+  /** The lowest usable epoch. This replica must not issue any more dots in a lower epoch. */
   get epochFloor(): number {
     return this.#stored.floor;
   }
@@ -108,8 +110,8 @@ export class EpochLease implements OwnReplica {
   }
 
   /**
-   * Retires every actor that this store has used, because the store may lose track of the dots that it has issued. Resolves when
-   * the new floor is durable. Rejects if the store has failed.
+   * Raises the floor above every epoch used so far, so that none of those epochs issues another dot. Call this when the store may
+   * lose track of the dots that it has issued. Resolves when the new floor is durable. Rejects if the store has failed.
    */
   async raiseFloor(): Promise<void> {
     while (this.#refill !== undefined) await this.#refill;

@@ -1,5 +1,6 @@
 /**
- * Persists the exchanges and fences that tombstone collection relies on. The format must not change. The engine keys are:
+ * Persists the state that tombstone collection relies on: completed anti-entropy exchanges, and fences. A fence is the minimum
+ * watermark that a peer's store must have. The format must not change. The engine keys are:
  *
  *   0x07 0x01, replication factor (1 byte), peer's node ID  the exchanges with that peer
  *   0x07 0x02, replica ID (8 bytes)                         the fence for that store
@@ -8,9 +9,9 @@
  *
  * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see core/repair/peer-exchanges.ts).
  *
- * Corrupt entries are ignored. Losing an exchange only delays collection. Losing a fence is harmful only if an old disk is also
- * restored. The alternative, treating a corrupt fence as the strictest possible one, would let one flipped bit on this node make a
- * healthy peer quarantine all its data. A lost list of replica IDs is relearned from handshakes.
+ * Corrupt entries are ignored. Losing an exchange only delays collection, and a lost list of replica IDs is relearned from
+ * handshakes. Losing a fence is harmful only if the peer is also restored from an old disk. Treating a corrupt fence as the highest
+ * possible watermark would be worse, because one flipped bit on this node would make a healthy peer quarantine all its data.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -65,8 +66,9 @@ export class ExchangeStore {
   }
 
   /**
-   * Discards the exchanges if they ran under different rules (buckets and replica placement), because they prove nothing about keys
-   * that they didn't cover. `rules` is 8 bytes. Call this before `read`. Rejects with EngineError.
+   * Discards the stored exchanges if the buckets or the replica placement have changed, because those exchanges may not have
+   * covered every key. `rules` is an 8-byte digest of the current buckets and placement. Call this before `read`. Rejects with
+   * EngineError.
    */
   async keepUnder(rules: Uint8Array): Promise<void> {
     const { engine, crc32, commit } = this.#deps;

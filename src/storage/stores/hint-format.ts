@@ -17,9 +17,9 @@ export interface StoredHint {
   readonly receiverMark: number;
   /** True if the hint counted toward a client's acknowledgment. Such a hint may be the only copy, so it never expires. */
   readonly counted: boolean;
-  /** True if this store created all of the hint's versions under its own dots (ADR 14). */
+  /** True if this store was the coordinating replica for every version in the hint (ADR 14). */
   readonly madeHere: boolean;
-  /** True if no part of the hint has ever been sent. If so, no replica can have deleted its values and collected the tombstone. */
+  /** True if no part of the hint has ever been sent. No replica has seen its values, so replaying it can't undo a deletion. */
   readonly unsent: boolean;
 }
 

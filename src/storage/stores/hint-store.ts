@@ -71,7 +71,10 @@ interface Flight {
 }
 
 const entriesPerTick = 64;
-/** The share of the space that uncounted hints may use. The rest is reserved for counted hints, without which writes fail. */
+/**
+ * The share of the space available to hints that don't count toward an acknowledgment. The rest is reserved for hints that do
+ * count, because a client's write fails if such a hint can't be stored.
+ */
 const uncountedShare = 0.9;
 const checksumLength = 4;
 const nothing = new Uint8Array(0);
@@ -126,7 +129,7 @@ export class HintStore {
     return this.#totals;
   }
 
-  /** Registers a listener that is called when a counted hint is created or an uncounted hint becomes counted by a merge. */
+  /** Registers a listener that is called whenever a hint starts to count toward an acknowledgment, whether it is new or merged. */
   onCounted(listener: (target: NodeId, keptAtMicros: number) => void): void {
     this.#countedListeners.push(listener);
   }
@@ -242,8 +245,8 @@ export class HintStore {
     const pause = async (): Promise<void> => {
       if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     };
-    // For each target, the sum of the checksums of its actual index entries, minus the same sum for the expected entries. A
-    // difference of 0 means that the index is correct.
+    // A checksum of each target's index. Every entry on disk adds its CRC, and every entry that should exist subtracts its CRC, so
+    // the total is 0 if the index is correct.
     const differences = new Map<NodeId, number>();
     const add = (target: NodeId, order: Uint8Array, sign: 1 | -1): void => {
       differences.set(target, ((differences.get(target) ?? 0) + sign * (1 + this.#crc32(order))) | 0);
@@ -262,8 +265,9 @@ export class HintStore {
       }
       await pause();
     }
-    // The index can be wrong because of hints from an earlier build, corruption, or a power failure that lost an unsynced entry but
-    // kept a later synced merge. Comparing counts is not enough, because an orphaned entry could mask a missing one.
+    // The index can be wrong if an earlier build wrote the hints, or if it is corrupt. A power failure can also lose an unsynced
+    // index entry but keep a later, synced update to the hint. Comparing counts is not enough, because an orphaned entry could mask
+    // a missing one.
     for (const [target, difference] of differences) {
       if (difference === 0) continue;
       if (this.#totals.has(target)) await this.#putInOrder(target);
@@ -302,8 +306,8 @@ export class HintStore {
       keptAtMicros: older.keptAtMicros,
       receiverMark: older.receiverMark,
       counted: older.counted || how.counted,
-      // Merging in another store's versions clears the flag. A record created here sets the flag, because that record has seen
-      // every version that is stored here.
+      // Merging in another store's versions clears the flag. Merging in a record that this store created sets the flag, because
+      // that record already accounts for every version that this store holds.
       madeHere: how.madeHere || (older.madeHere && same),
       unsent: how.unsent && older.unsent,
     };

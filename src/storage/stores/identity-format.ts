@@ -31,8 +31,8 @@ export const groupsFormat = 8;
 
 /**
  * The format that adds value files (value-files/large-value-engine.ts). A store adopts it when it writes its first large value.
- * Peers never see value files, so the node reports `shared-format` to them instead of this number. Any higher format was written by
- * a newer release.
+ * Value files don't affect peers, so the node keeps reporting the format in its `shared-format` entry to them. A store with a
+ * format above this one was written by a newer release.
  */
 export const valueFilesFormat = 9;
 
@@ -124,7 +124,7 @@ export interface StoredIdentity {
   readonly setBack: boolean;
   /** The store's running time (core/running-time.ts). */
   readonly runningMs: number;
-  /** The store's previous replica ID and watermark, which are kept until every peer has checked them. Otherwise, both are 0. */
+  /** The store's previous replica ID and watermark, which peers use to check for a rollback. Both are 0 if no check is pending. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
   /** The first watermark that the store saved. 0 if there is none yet, or if an earlier release created the store. */

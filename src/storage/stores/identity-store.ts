@@ -75,10 +75,10 @@ export async function openIdentityStore(
   const moved = former.mark !== undefined && mark !== undefined && !mark.found.includes(former.mark);
   const hasForgotten = former.format >= linearizableFormat && (await options.hasForgotten?.()) === true;
   const copied = moved || former.setBack || hasForgotten;
-  // The original directory may have issued more dots since it was copied. A new replica ID avoids reusing those dots.
+  // A copy needs a new replica ID. Otherwise, it could reuse dots that the original directory issued after the copy was made.
   const previous = copied ? { ...former, ...newIdOver(former, deps.env) } : former;
-  // If the last run may have sent dots that are not on disk, no existing actor may ever issue another dot. Persist a floor at the
-  // first epoch of the new block, which is greater than every epoch used so far.
+  // If the last run may have sent dots that are not on disk, the existing epochs must never issue another dot. To ensure this,
+  // raise the epoch floor to the start of the new lease, which is above every epoch used so far.
   const forgotten = deps.engine.tailDropped || (!previous.endedClean && previous.bufferedDots);
   const before = forgotten ? { ...previous.epochs, floor: previous.epochs.lease } : previous.epochs;
   const epochs = nextLease(before, previous.replicaId, deps.env);
@@ -132,8 +132,8 @@ interface OpenedLayout {
 }
 
 /**
- * Returns the layout to store. Throws IdentityError if it would assign data to nodes that don't have the data. An empty node may
- * adopt any layout, but must wait for the previous layout's nodes, which refuse to start under the new layout if they have data.
+ * Returns the layout to store. Throws IdentityError if the configured layout would assign keys to nodes that don't have them. An
+ * empty node may adopt any layout, but it must first wait for other nodes to start (see `layoutWitnesses`).
  */
 function layoutToServe(
   written: string | undefined,
@@ -169,8 +169,8 @@ function newId(env: Env): Pick<StoredIdentity, 'replicaId' | 'epochs'> {
 }
 
 /**
- * Assigns a new replica ID to existing data. The node serves no requests until every peer has checked that data (`forgetFormer`).
- * If the ID changes again before then, no peer has seen the intermediate ID, so the original ID remains the former ID.
+ * Assigns a new replica ID to existing data, and saves the old ID so that peers can check for a rollback before the node serves
+ * requests. If an ID is already saved, it is kept, because no peer has accepted the store under a later ID.
  */
 function newIdOver(
   { replicaId, epochs, highWaterMicros, formerReplicaId, formerMark }: StoredIdentity,
@@ -239,8 +239,8 @@ export class IdentityStore {
       deps.env,
       { firstId: stored.replicaId, before: opened.epochsBefore, stored: stored.epochs },
       async (epochs) => {
-        // Write the lease last, so that a partial update can't make a used epoch look free. Each write is synced, because a later
-        // synced write doesn't make an earlier batch durable.
+        // Write the lease last, so that a partial update can't make a used epoch look free. Sync every write, because the writes
+        // may fall into different batches, and syncing one batch doesn't make earlier batches durable.
         const writes = putEpochs(deps.crc32, epochs).map((operation) =>
           this.#commit.write(operation, { sync: true }),
         );
@@ -259,20 +259,20 @@ export class IdentityStore {
         : { replicaId: stored.formerReplicaId, mark: stored.formerMark };
   }
 
-  /** The store's previous identity. It is kept until every peer that may have seen a later state of the store has checked it. */
+  /** The store's previous replica ID and watermark. They are kept until peers have used them to check for a rollback. */
   get former(): FormerStore | undefined {
     return this.#former;
   }
 
   /**
-   * This store's first watermark, or 0 if unknown. A hint meant for the node's previous store carries a lower watermark. The value
-   * is Infinity until a watermark is stored, because any watermark that a peer knows before then belongs to another store.
+   * This store's first watermark, or 0 if unknown. A hint with a lower watermark was meant for an earlier store on this node. Until
+   * a new store saves its first watermark, the value is Infinity, because no hint can be meant for that store yet.
    */
   get bornMark(): number {
     return this.#awaitsFirstWatermark ? Number.POSITIVE_INFINITY : this.#bornMark;
   }
 
-  /** Discards the previous identity. Call this once every peer has checked it. */
+  /** Discards the previous replica ID and watermark. Call this once peers have finished checking for a rollback. */
   async forgetFormer(): Promise<void> {
     if (this.#former === undefined) return;
     await this.#commit.write(put(this.#crc32, 'former-replica', number64(0)), { sync: true });
@@ -280,8 +280,8 @@ export class IdentityStore {
   }
 
   /**
-   * The nodes that must be running with the same configuration before this node serves requests. This applies when an empty node
-   * starts under a changed layout. If any of those nodes has data, it refuses to start under that layout.
+   * The nodes that must start with the same configuration before this node serves requests. The list is empty unless this node has
+   * no data and its layout has changed. A node that has data refuses to start under a changed layout.
    */
   get layoutWitnesses(): readonly NodeId[] {
     return this.#layout?.witnesses ?? [];
@@ -324,7 +324,7 @@ export class IdentityStore {
     const write = (name: IdentityName, format: number): Promise<void> =>
       this.#commit.write(put(this.#crc32, name, number64(format)), { sync: true });
     if (!this.#hasValueFiles) return await write('format', this.#format);
-    // The order matters: `shared-format` takes effect only once `format` is stored.
+    // Write `shared-format` first, because it takes effect as soon as `format` is stored.
     const shared = write('shared-format', this.#format);
     await Promise.all([shared, write('format', Math.max(this.#format, valueFilesFormat))]);
   }
@@ -359,7 +359,7 @@ export class IdentityStore {
     return this.#mapVotes;
   }
 
-  /** `format` is the storage format of the map in the votes, or `undefined` if they contain no map. */
+  /** Stores the votes. `format` is the storage format of the cluster map that they contain, or `undefined` if there is no map. */
   async saveMapVotes(text: string, format: number | undefined): Promise<void> {
     await this.#saveOfMaps('map-votes', text, format ?? firstFormat);
     this.#mapVotes = text;

@@ -1,12 +1,12 @@
 /**
- * The tombstone index, which records when each tombstone or expiring record arrived, in this store's running time. It also tracks
- * garbage collection for each partition. These formats must not change:
+ * The tombstone index, which records when each tombstone or expiring record arrived, as measured by this store's running time. It
+ * also tracks garbage collection for each partition. These formats must not change:
  *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes)
  *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, absent before 0.1.0)
  *
- * An entry is queued before its record, but a power failure may keep either one without the other, because the engine's log can be
- * cut between two files. An older tombstone's arrival time must never apply to a newer one, so an entry counts as missing unless
- * its digest matches the record.
+ * An index entry is queued before its record. However, the two may be written to different log files, so a power failure can lose
+ * either one and keep the other. An entry is ignored unless its digest matches the record. This prevents a new tombstone from
+ * inheriting the arrival time of an older one.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -45,7 +45,7 @@ export async function openTombstoneStore(deps: Required<StoreDependencies>): Pro
 
 /** The progress of garbage collection in a partition. */
 export interface Collected {
-  /** A watermark of this store. Hints that were created before it may be older than the collected records. */
+  /** A hint that carries a lower watermark than this may be older than the records that were collected. */
   readonly mark: number;
   /** An upper bound on the hybrid time at which the collected records were deleted or expired. */
   readonly diedMicros: number;

@@ -3,10 +3,9 @@
  * partition (2 bytes, big-endian). The value is a format byte, an 8-byte digest of the rules that assign records to trees, and the
  * number of trees. The trees follow, each encoded as a bitmap of its nonempty leaves and then the hashes of those leaves.
  *
- * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules:
- *
- * - Call `put` only when every write that the trees include is durable, or is queued earlier as a synced write.
- * - Call `remove` before queuing the next write to the partition. The removal is synced, so no later write survives without it.
+ * A stored tree is never stale, even after a crash or power loss, provided that the caller follows two rules. First, before calling
+ * `put`, make sure that every write included in the trees is either durable or already queued with `sync`. Second, call `remove`
+ * before queuing the next write to the partition. The removal is synced, so it is durable before any later write is.
  */
 
 import { type PartitionId, partitionId } from '../../core/identity.ts';

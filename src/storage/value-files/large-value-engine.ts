@@ -1,10 +1,9 @@
 /**
  * An LSM that stores large values in separate files (WiscKey, Lu et al., FAST 2016). Compaction rewrites each entry about ten
- * times, which dominates the cost of large values, so the LSM stores only a pointer (value-place.ts).
+ * times, which is expensive for large values, so the LSM stores only a pointer to the value (value-place.ts).
  *
- * A pointer is written only after its value is durable. A file is removed only when no pointer refers to it and a power failure
- * can't bring such a pointer back. A dangling pointer therefore means corruption, and is treated like a value that fails its
- * checksum.
+ * A pointer is written only after its value is durable. A file is removed only after every pointer to it has been durably replaced
+ * or deleted. A dangling pointer therefore means corruption, and is treated like a value that fails its checksum.
  */
 
 import type { Timer, Timers } from '../../env/env.ts';

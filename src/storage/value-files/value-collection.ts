@@ -1,8 +1,10 @@
 /**
  * Reclaims the space of overwritten and deleted values. Whenever a file fills up, the collector examines two older files. If less
  * than half of a file is live, the collector rewrites the live values and removes the file. Frequently overwritten values therefore
- * take about twice their size on disk. Deletions don't fill files, so the collector also examines one file periodically, and moves
- * on to the next file for as long as that frees space.
+ * take about twice their size on disk.
+ *
+ * A workload of only deletions never fills a file, so the collector also examines one file periodically. If it removes that file,
+ * it continues with the next one.
  */
 
 import { EngineError } from '../engine.ts';
@@ -135,7 +137,9 @@ export class ValueCollection {
   }
 }
 
-/** Returns true for errors such as a bad sector. These must not stop the store here, and surface when the value is read. */
+/**
+ * Returns true for errors such as a bad sector. The collector ignores them, because they are handled when the value is next read.
+ */
 function isDiskError(error: unknown): boolean {
   return error instanceof EngineError || (error as NodeJS.ErrnoException).syscall !== undefined;
 }

@@ -18,7 +18,7 @@ export class WriteGate {
     }
   }
 
-  /** Runs a potentially long removal. A call to `alone` waits for the removal without blocking other writers in the meantime. */
+  /** Runs a removal, which may take a long time. While `alone` is waiting for a removal to finish, other writers can still run. */
   async remove(task: () => Promise<void>): Promise<void> {
     while (this.#alone !== undefined) await this.#alone;
     this.#removing++;

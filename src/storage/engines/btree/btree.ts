@@ -26,7 +26,9 @@ import type {
 import { engineError, FailStop } from '../engine-failure.ts';
 import { checkBtreeFile } from './btree-check.ts';
 
-/** The map size, which reserves only address space. The file grows as needed, and a fixed size avoids remapping during reads. */
+/**
+ * The size of the memory map. It uses only address space, and the file grows as needed. A fixed size avoids remapping during reads.
+ */
 const mapBytes = 2 ** 40;
 /** LMDB's limit with 4-KiB pages. Kindred's keys have at most 3 + 64 + 1 + 1,024 bytes. */
 const keyLengthMax = 1978;
@@ -51,7 +53,7 @@ export async function openBtreeEngine(
       encoding: 'binary',
       keyEncoding: 'binary',
       overlappingSync: false,
-      // If this is enabled, the library creates an internal promise per event-loop iteration, whose rejection would be unhandled.
+      // With this option on, the library creates an internal promise in each event-loop iteration and never handles its rejection.
       eventTurnBatching: false,
       mapSize: mapBytes,
     });

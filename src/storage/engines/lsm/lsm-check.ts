@@ -20,7 +20,8 @@ export async function checkLsmFiles(
 ): Promise<{ readonly tailDropped: boolean }> {
   const names = new Set(await readdir(folder).catch(() => []));
   if (!names.has('CURRENT')) {
-    // LevelDB would create an empty store over existing data files. An interrupted first start leaves no such files.
+    // Without CURRENT, LevelDB would create an empty store over any existing data files. A crash during the very first start can
+    // also leave CURRENT missing, but in that case there are no data files.
     const data = [...names].find((name) => /\.(log|ldb|sst)$/.test(name));
     if (data !== undefined) throw corruptError(folder, `${data} exists but the CURRENT file is missing`);
     return { tailDropped: false };
@@ -34,8 +35,9 @@ export async function checkLsmFiles(
     manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
-  // LevelDB deletes a log only after the manifest names its successor, so the log that the manifest names always exists. If the
-  // manifest is torn, this check distinguishes a crash during an append (the log exists) from a lost entry (the log is gone).
+  // The log that the manifest names must exist, because LevelDB deletes a log only after the manifest names a newer one. This check
+  // also shows why a manifest is torn. If the log exists, the process crashed while appending to the manifest. If the log is gone,
+  // the manifest has lost an entry.
   const logNames = [...names].filter(
     (name) => name.endsWith('.log') && Number.parseInt(name, 10) >= live.logNumber,
   );

@@ -39,7 +39,8 @@ export function readLog(bytes: Uint8Array): LogFile {
   while (at < bytes.length) {
     const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
     if (blockEnd - at < headerLength) {
-      // Trailing bytes in a block that are too few for a header are padding. At the end of the file, they are a torn header.
+      // Leftover bytes at the end of a block that can't hold a header are padding. If the file ends mid-block, they are a torn
+      // header.
       if (blockEnd === bytes.length && blockEnd % blockLength !== 0) return { state: 'torn', end, entries };
       at = blockEnd;
       continue;

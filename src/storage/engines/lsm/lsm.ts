@@ -49,7 +49,7 @@ const noValue = new Uint8Array(0);
 /** The limit on concurrent range removals. Each occupies one of libuv's threads (four by default), which writes also need. */
 const removalsMax = 2;
 
-/** LevelDB doesn't start a new log if the compaction request is queued behind two writes, so the request must be retried. */
+/** The maximum number of compaction requests per flush. A request can fail to start a new log if it is queued behind two writes. */
 const flushAttemptsMax = 50;
 
 /** A key that sorts after all real keys. Every flush writes a deletion of this key, so a table's key range may include it. */
@@ -249,8 +249,8 @@ class LsmEngine implements StorageEngine {
   }
 
   /**
-   * A synced write fsyncs the whole current log. That is enough unless an older log exists, because LevelDB closes logs without
-   * syncing them. An older log is deleted once its memtable has been written as a synced table.
+   * Syncs the current log with a synced write. An older log may also hold unsynced writes, because LevelDB closes logs without
+   * syncing them. If such a log still exists, this method forces the memtables into tables, which LevelDB does sync.
    */
   async flush(): Promise<void> {
     this.#state.check();
@@ -269,7 +269,8 @@ class LsmEngine implements StorageEngine {
   /** Forces LevelDB to write its memtables to tables. */
   async #writeTables(): Promise<void> {
     const before = Math.max(...(await logNumbers(this.#folder)));
-    // LevelDB doesn't report whether a compaction ran, so watch for the new log that it starts before flushing the memtable.
+    // LevelDB doesn't report whether a compaction ran. It always starts a new log before flushing the memtable, so check for that
+    // log.
     for (let attempt = 1; Math.max(...(await logNumbers(this.#folder))) <= before; attempt++) {
       if (attempt > flushAttemptsMax)
         throw new Error('LevelDB could not start a new log (the disk is full or too many files are open)');
