@@ -3,7 +3,7 @@
  * allocate, track and free, and each operation creates about a dozen arrays.
  */
 
-/** Larger slabs are allocated less often, but a long-lived slice then retains more memory. */
+/** The size of a slab. A larger size means fewer allocations, but each long-lived slice then retains more memory. */
 const slabBytes = 64 * 1024;
 /** Larger arrays get a buffer of their own, because a few of them would fill a slab. */
 const sliceBytesMax = 4 * 1024;

@@ -43,7 +43,7 @@ export function nextReplicaId(replicaId: number): ReplicaId {
   return (next <= Number.MAX_SAFE_INTEGER ? next : storeOf(replicaId)) as ReplicaId;
 }
 
-/** Returns a number that orders an epoch among all epochs of a store, across its IDs. `madeWith` is the store's first ID. */
+/** Returns an epoch's position in its store's history, which may span several replica IDs. `madeWith` is the store's first ID. */
 export function epochPlace(
   madeWith: number,
   { replica, epoch }: { readonly replica: number; readonly epoch: number },
@@ -52,5 +52,5 @@ export function epochPlace(
   return idsBefore * epochsOfId + epoch;
 }
 
-/** A placeholder for the leader of a linearizable key. No store has this ID. */
+/** The replica ID in the dots that represent revisions of linearizable keys. No real store has this ID. */
 export const revisionReplica: ReplicaId = replicaId(1);

@@ -7,7 +7,9 @@
  * chapter 9). These classes copy their entries to a new Map before the chain gets long.
  */
 
-/** The minimum number of additions between copies. A larger map waits for one addition per entry, to amortize the cost. */
+/**
+ * The minimum number of additions between copies. To amortize the cost, a larger map waits for as many additions as it has entries.
+ */
 const additionsMin = 128;
 
 /** Maps with more entries than this aren't copied, because the copy would block the event loop for too long. */

@@ -1,9 +1,9 @@
 /**
- * Running time is the total time that processes have served a store. It pauses while no process runs, and never runs faster than
- * real time. Kindred uses it to decide whether data is old enough to discard, so that a wall-clock jump can't make data look old.
+ * A store's running time is its total uptime across restarts. It stops while the node is down, and never runs faster than real
+ * time. Kindred uses it to decide whether data is old enough to discard, so that a wall-clock jump can't make data look old.
  */
 
-/** The cap on the time between two clock readings. A longer gap means that the process was paused and received no messages. */
+/** At most this much time is counted between two clock readings. A longer gap means that the process was paused. */
 const gapMsMax = 1_000;
 
 export class RunningTime {

@@ -31,7 +31,9 @@ interface Round {
 
 const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
-/** An election is abandoned this long after the first rejection, because the previous leader may be hung. */
+/**
+ * How long an election continues after the first rejection. The remaining acceptors may include a hung leader that never responds.
+ */
 const afterRejectionMs = 50;
 /** After a tie, the losing node waits this long so that the other node can win the next ballot. */
 const afterTieMs = 200;
@@ -93,8 +95,8 @@ export class Candidacy {
       const groups = owners.groupsOf(this.#place);
       const round = Math.max(this.knownLeader.round, owners.roundsFrom) + 1;
       if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
-      // Don't start an election that can't be won. The resulting promises would keep acceptors from copying older records from each
-      // other, and there might be no leader to rewrite those records.
+      // Don't start an election that can't be won. Acceptors that promised the new ballot would reject copies of older records from
+      // each other, and there might be no leader to rewrite those records.
       if (!this.#isMajorityConnected(groups)) return undefined;
       const promised = await this.#askForPromises(ask, round, groups);
       if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
@@ -110,7 +112,7 @@ export class Candidacy {
     const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
-      /** For each acceptor that promised this ballot to a rival, the rival's store. */
+      /** The votes for other candidates in this ballot, as a map from acceptor to candidate. Both are store IDs. */
       const rivals = new Map<number, number>();
       const onRejected: Query['onRejected'] = (promised, rival, owner) => {
         timers.after(afterRejectionMs, () => resolve(undefined));
@@ -131,7 +133,7 @@ export class Candidacy {
       return known.node === undefined;
     const rival = this.#heard.round === round ? this.#heard.leader : undefined;
     if (rival === undefined) return false;
-    // Both nodes promised the ballot to themselves. Only the one with the lower store ID retries, or they would tie again.
+    // This is a tie: each candidate voted for itself. Only the one with the lower store ID retries, or they would tie again.
     if (this.#parts.leader.store < rival.store) return true;
     this.rest(afterTieMs);
     return false;

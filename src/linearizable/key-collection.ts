@@ -23,7 +23,7 @@ export interface KeyCollectionDependencies {
 }
 
 const collectMsMax = 5_000;
-/** The minimum age of a term before the leader takes a new ballot so that it can collect tombstones. */
+/** To collect a term's own tombstones, the leader must start a new ballot. It does so only once the term is this old. */
 const roundMsMin = 3_600_000;
 
 export class KeyCollection {

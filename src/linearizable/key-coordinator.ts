@@ -81,7 +81,7 @@ export class KeyCoordinator implements KeyOperations {
   /** When each node last responded to a `leadKey` call. */
   readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
-  /** Aborted when the next map arrives. All waiting requests share it, so that waiters don't pile up if the map never arrives. */
+  /** Aborted when the next cluster map arrives. All waiting requests share this controller, so a late map can't cause a leak. */
   #mapArrival: AbortController | undefined;
 
   constructor(dependencies: KeyCoordinatorDependencies) {
@@ -165,7 +165,7 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
     const read = await readQuorum(this.#deps, key, operation.seenRevision);
     if (read === undefined) return undefined;
-    // These reads only look up a request ID, and their caller has already contacted the leader.
+    // Skip the expiry check for reads that only look up a request ID. Their caller has already contacted the leader.
     const isLookup = operation.seenRevision !== undefined || operation.isRepaired === true;
     if (!isLookup && this.#mayHaveExpired(key, read.state)) return undefined;
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
@@ -177,7 +177,7 @@ export class KeyCoordinator implements KeyOperations {
     try {
       return mayHaveExpired(state, env.clock.wallMicros(), records.ageMs(key, state));
     } catch (error) {
-      // If this node's disk fails, the leader can still decide.
+      // If the local disk fails, let the leader decide whether the value has expired.
       if (error instanceof EngineError) return true;
       throw error;
     }
@@ -306,8 +306,8 @@ export class KeyCoordinator implements KeyOperations {
       this.#silences.add(passed, sentMs + silentMsMax);
       const responded = (outcome: CallOutcome): void => {
         const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
-        // If a short timeout expires, keep the call in `#silences`. Otherwise, calls with short timeouts would never detect a dead
-        // leader.
+        // Keep tracking a call in `#silences` if it timed out after only a short wait. Otherwise a node whose calls all have short
+        // timeouts would never detect a dead leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());

@@ -55,8 +55,8 @@ export class KeyMaintenance {
 
   /**
    * Schedules the repair of a corrupt record. `corruption` is set if this node is the leader and an acceptor reported the record.
-   * Every read of the key detects the corruption again, including the repair's own read. To avoid a loop when too few acceptors can
-   * read the key, repeated reports within a second of a repair are ignored.
+   * Repeated reports within a second of a repair are ignored. The repair itself reads the key and detects the corruption again, so
+   * it would otherwise loop whenever too few acceptors have a readable record.
    */
   damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));

@@ -21,8 +21,8 @@ export interface KeyOperation {
   /** Undefined if the operation comes from one of this node's clients. */
   readonly passedOn: PassedOn | undefined;
   /**
-   * For a read: a revision that the client has seen. If the newest record that a majority returns has at least this revision, the
-   * read doesn't need the leader. That record reflects every committed write, even if it is not yet committed itself.
+   * For a read: a revision that the client has seen. The read can skip the leader if a majority responds and their newest record
+   * has at least this revision. That record may be uncommitted, but it includes the effects of every committed write.
    */
   readonly seenRevision?: number | undefined;
   /** For a read: the leader first rewrites the key if an acceptor lacks its newest record. */

@@ -18,7 +18,7 @@ export interface LeaderRoutesDependencies {
 
 export interface LeaderRoute {
   readonly node: NodeId;
-  /** The ballot of a leader that appears dead and that the node may replace, or 0. */
+  /** The ballot of a leader that appears to be dead, or 0. The receiving node may start an election to replace that leader. */
   readonly replaces: number;
   /** True if the node must forward the operation to the leader, which the sender can't reach directly. */
   readonly relay: boolean;
@@ -49,9 +49,9 @@ export class LeaderRoutes {
   /** When to stop avoiding each unresponsive node. */
   readonly #avoided = new Map<NodeId, number>();
   /**
-   * The nodes that recently reported that they can't lead each partition. A node is removed as soon as it is known to be the
-   * leader. Otherwise, two replicas that once competed for a ballot would keep being asked to replace each other while clients
-   * write.
+   * For each partition, the nodes that recently reported that they can't lead it. A node is removed from this table as soon as it
+   * is known to be the leader. Otherwise, after two replicas have competed in an election, each new write could ask one of them to
+   * depose the other.
    */
   readonly #unable = new PartitionTable<Map<NodeId, Unable>>();
 
@@ -66,7 +66,7 @@ export class LeaderRoutes {
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
       return { node: leader, replaces: 0, relay: false };
-    // Without a relay, two nodes that reach different replicas would keep deposing each other's leader.
+    // Relay through the node that reported the leader. Otherwise, nodes that reach different replicas would keep forcing elections.
     if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
     const replicas = replicasOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
@@ -86,7 +86,8 @@ export class LeaderRoutes {
     if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
     else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
-      // The report is stale. If it came from the known leader, that node is no longer a replica and has forgotten its ballot.
+      // The report has an outdated ballot. If the known leader itself sent it, that node has stopped being a replica of the
+      // partition.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
@@ -104,7 +105,8 @@ export class LeaderRoutes {
   /** Records that a node did not respond or did not execute the operation. */
   failed(place: KeyPartition, { node, relay, relayedRound }: LeaderRoute): void {
     const known = this.#known.get(place);
-    // A relayed call may fail long after its leader was replaced. Don't forget the new leader, as that would trigger an election.
+    // A relayed call may fail long after a new leader took over. Keep the new leader, because forgetting it would cause an
+    // election.
     if (known !== undefined && (relay ? known.round === relayedRound : known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;

@@ -69,7 +69,7 @@ export class Leaders implements BackgroundService {
       wallMicros: () => env.clock.wallMicros(),
       ageMs: (record) => {
         const ageMs = records.ageMs(key, record);
-        // This node missed the write. Rewriting the key stores it here and restarts its lifetime.
+        // This node doesn't have the record. Rewriting the key stores the record locally and restarts its TTL.
         if (ageMs === undefined) onUnsettled(key);
         return ageMs ?? 0;
       },

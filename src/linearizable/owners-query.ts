@@ -51,7 +51,7 @@ type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kin
 export class OwnersQuery {
   readonly #parts: OwnersQueryParts;
   readonly #options: OwnersQueryOptions;
-  /** These are arrays because a Set costs more for so few acceptors. `#reached` may contain duplicates. */
+  /** The acceptors that have responded. For so few entries, arrays are cheaper than Sets. `#reached` may contain duplicates. */
   readonly #responded: number[] = [];
   readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
@@ -121,7 +121,7 @@ export class OwnersQuery {
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;
       case 'wrong-layout':
-        // Don't retry a removal. Under a newer map, other nodes may hold the key and could resurrect it once the tombstone is gone.
+        // Don't retry a removal. Under a newer map, other nodes may hold the key, and could resurrect it without the tombstone.
         if (needs === 'remove') break;
         this.#askAgain(store, node, placedBy);
         return;
@@ -172,7 +172,7 @@ export class OwnersQuery {
   }
 }
 
-/** Decodes a response. Returns `undefined` if the record was corrupted in transit (the sender has already verified it). */
+/** Decodes a response. Returns `undefined` if the record is corrupt. The sender verified it, so it was corrupted in transit. */
 export function shownState(owner: number, { stamp, floor, record }: DoneResponse): ShownState | undefined {
   try {
     return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };

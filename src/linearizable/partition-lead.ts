@@ -26,7 +26,7 @@ export type LeadEnd =
   | 'bucket-deleted'
   /** The ballot ran out of version numbers. */
   | 'used-up'
-  /** The partition went back to its first replica. */
+  /** Leadership was handed back to the partition's first replica. */
   | 'handed-back'
   /** Collecting this ballot's tombstones requires a higher ballot. */
   | 'renewed'
@@ -68,7 +68,7 @@ export class PartitionLead {
   readonly #parts: PartitionLeadParts;
   readonly #candidacy: Candidacy;
   #lead: Leadership | undefined;
-  /** The term, map and promise that `present` last validated. */
+  /** The term, map and promise from the last validity check in the `present` getter. */
   #seen: { readonly lead: Leadership; readonly map: object; readonly promise: PartitionPromise } | undefined;
   #taking: Promise<Leadership | undefined> | undefined;
   /** The number of queries that are waiting for a majority. */
@@ -130,8 +130,8 @@ export class PartitionLead {
   }
 
   /**
-   * True if the local disk is far behind and the other acceptors can commit without it. Clients don't wait for the local disk in
-   * that case, so their writes would pile up in memory if this node kept leading.
+   * True if the local disk is far behind and the other acceptors can commit without it. Nothing slows clients down in that case, so
+   * writes to the local disk would pile up in memory if this node kept leading.
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
@@ -139,7 +139,7 @@ export class PartitionLead {
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
-  /** Returns the leader of a ballot higher than this term's, if it is this node or another reachable node. */
+  /** Returns the leader of a later term, but only if that leader is this node or a reachable peer. */
   successorOf({ round }: Leadership): KnownLeader | undefined {
     const { present } = this;
     const leader =
@@ -326,7 +326,7 @@ export class PartitionLead {
         goOn(undefined);
         return;
       }
-      // Wait for the new map. The local store must get each record first, but it rejects writes while a map is being persisted.
+      // Wait for the new map. The leader must write each record locally first, but its store rejects writes while saving a map.
       void layout.reached(layout.version + 1).then(() => {
         if (this.present === lead) this.#execute(work, call, goOn);
         else goOn(undefined);

@@ -1,7 +1,7 @@
 /**
- * Reads a key without its leader. A majority of the acceptors return their version numbers, and one also returns the record. If a
- * majority holds the record with the highest version number, that record is current, because every write that was committed before
- * the read has reached at least one acceptor in that majority.
+ * Reads a key without its leader. A majority of the acceptors return their version numbers, and one also returns the record. If
+ * they all have the same version number, the record is current. This holds because every write that was committed before the read
+ * began has reached at least one acceptor in that majority.
  */
 
 import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agreement.ts';

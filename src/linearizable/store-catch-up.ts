@@ -1,6 +1,6 @@
 /**
- * Decides whether this node's store is ready to replace a lost one. The store must hold every committed write of its linearizable
- * keys. That is the case once it has completed anti-entropy with the other acceptors, under a cluster map that lists the store as
+ * Decides whether this node's store is ready to replace a lost one. The store is ready when it holds every committed write to its
+ * linearizable keys. To ensure that, it must complete anti-entropy with the other acceptors after the cluster map has listed it as
  * the replacement (core/cluster-map/voting-stores.ts).
  */
 
@@ -65,8 +65,8 @@ export class StoreCatchUp {
   }
 
   /**
-   * Returns true if the stores that this store has synced with intersect every majority that may have committed a write. Otherwise
-   * an operator has to accept the loss. With a replication factor of 1, there is no peer to sync with.
+   * Returns true if this store has synced with at least one member of every majority that may have committed a write. If it hasn't,
+   * writes may be lost, and an operator has to accept that loss. With a replication factor of 1, there is no peer to sync with.
    */
   #knowsAll(replication: number): boolean {
     if (replication === 1) return true;

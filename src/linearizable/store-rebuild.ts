@@ -2,8 +2,8 @@
  * Brings the replacement for a lost store up to date, so that it can vote soon (store-catch-up.ts).
  *
  * An empty store first copies its linearizable keys in bulk, because anti-entropy would fetch them one by one. The store makes no
- * promises during the copy. After a promise it would have to reject all older records of the partition, and the leader would have
- * to rewrite each of them. Abstaining is safe, because to a leader the store just looks like an unresponsive acceptor.
+ * Paxos promises during the copy. A promise would force it to reject all records from lower ballots, and the leader would have to
+ * rewrite each of them. Abstaining is safe, because to a leader the store just looks like an unresponsive acceptor.
  *
  * The copy may be incomplete. Correctness depends only on the anti-entropy exchanges that follow.
  */

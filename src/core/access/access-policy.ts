@@ -7,7 +7,7 @@ export type AccessMode = 'open' | 'report' | 'enforce';
 
 export interface Grant {
   readonly verbs: readonly Verb[];
-  /** The bucket name, or `*` for all buckets. If there is no prefix, `*` also covers cluster-wide operations. */
+  /** The bucket name, or `*` for all buckets. A grant with `*` and no key prefix also covers cluster-wide operations. */
   readonly bucket: string;
   /** The key prefix, with one character per byte. An empty prefix matches all keys. */
   readonly prefix: string;

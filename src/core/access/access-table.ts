@@ -56,13 +56,15 @@ export class AccessTable {
     return this.#bucketQuotas.get(bucket);
   }
 
-  /** Returns the certificate's identity. A node certificate has none, unless an identity lists one of its names. */
+  /**
+   * Returns the identity that a certificate authenticates as. A node certificate matches only an identity that lists it by name.
+   */
   bearerOf({ commonName, names, bearer }: Caller): string | undefined {
     for (const name of [...names.uris, ...names.dns, commonName]) {
       const identity = this.#bearers.get(name);
       if (identity !== undefined) return identity;
     }
-    // Another cluster may use the same CA.
+    // Check the cluster ID, because another cluster may use the same CA.
     if (bearer?.kind !== 'client' || bearer.cluster !== this.#clusterId) return undefined;
     return this.#rights.has(bearer.name) ? bearer.name : undefined;
   }

@@ -18,8 +18,8 @@ export interface CallerRights {
   /** Returns the reason to reject the caller before its request is read, if any. */
   objection(): Failure | undefined;
   /**
-   * Returns the reason to deny the action, if any. A long-running call checks repeatedly and passes the same `reported` set each
-   * time, so that `report` mode reports each violation once.
+   * Returns the reason to deny the action, if any. A long-running call invokes this method repeatedly with the same `reported` set,
+   * so that each violation is reported only once in `report` mode.
    */
   refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined;
   /** Like `refusal`, but doesn't report violations. */

@@ -26,10 +26,10 @@ export type AccessChange =
 
 export type ChangedAccess =
   | { readonly kind: 'changed'; readonly policy: AccessPolicy }
-  /** `reason` includes advice. `cause` is `request` if the change is invalid under any policy. */
+  /** `reason` says how to fix the problem. `cause` is `request` if the change would be invalid under every policy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
 
-/** The maximum length of the policy's JSON. It is limited because the map is sent to every node and stored with every vote. */
+/** The maximum length of the policy's JSON. The policy is part of the cluster map, which every node receives and stores. */
 const policyLengthMax = 512 * 1024;
 const grantsMax = 32;
 const rolesMax = 16;

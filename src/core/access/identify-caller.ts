@@ -1,6 +1,6 @@
 /**
- * Authenticates callers. A token takes precedence over a certificate, because it belongs to the call and not to the connection. An
- * invalid token fails authentication regardless of the certificate.
+ * Authenticates callers. A token takes precedence over a certificate, because a token is specific to one call, while a certificate
+ * covers the whole connection. An invalid token fails authentication even if the certificate is valid.
  */
 
 import type { Failure } from '../coordinator/failure.ts';
@@ -40,15 +40,17 @@ export interface TokenChecks {
   readonly idOf: (token: string) => string | undefined;
   readonly isSame: (token: string, stored: AccessToken) => boolean;
   /**
-   * Verifies an identity provider's token, or returns undefined if the node is too busy to check it. Absent if the node doesn't
-   * accept such tokens.
+   * Verifies a token from an external identity provider. Returns undefined if the node is too busy to verify the token. This
+   * function is absent if the node doesn't accept external tokens.
    */
   readonly verified?: ((token: string) => VerifiedToken | undefined) | undefined;
 }
 
 const forEver = Number.POSITIVE_INFINITY;
 const tokenRetryMs = 1_000;
-/** This delay is short, because clients apply it even when they retry on another node. */
+/**
+ * The retry delay when another node may be able to verify the token. It is short, because clients wait even if they switch nodes.
+ */
 const otherNodeRetryMs = 50;
 
 export function identifyCaller(

@@ -1,4 +1,4 @@
-/** Applies permission changes to the cluster map. They move no data, so they need only one new map and are allowed at any time. */
+/** Applies permission changes to the cluster map. Such a change moves no data, so it takes one step and is allowed at any time. */
 
 import type { BucketChange } from '../cluster-map/change-bucket.ts';
 import { followedBy } from '../cluster-map/change-steps.ts';

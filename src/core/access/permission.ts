@@ -9,11 +9,11 @@ export type Target =
   | { readonly kind: 'cluster' }
   | { readonly kind: 'bucket'; readonly bucket: string }
   | { readonly kind: 'key'; readonly bucket: string; readonly key: Uint8Array }
-  /** Matches any grant of the caller, within `bucket` if it is set. */
+  /** A target that any of the caller's grants satisfies. If `bucket` is set, the grant must apply to that bucket. */
   | { readonly kind: 'anything'; readonly bucket: string | undefined };
 
 export type Permission<Request> =
-  /** The method reveals nothing about the cluster. */
+  /** No permission is required, because the method reveals nothing about the cluster. */
   | 'none'
   /** Each operation in the call is checked separately. */
   | 'each-operation'

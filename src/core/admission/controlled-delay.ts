@@ -1,11 +1,12 @@
 /**
  * Decides how long a call may wait in a queue and still be worth serving. A queue that empties regularly is just absorbing bursts,
- * so it is allowed to be long. A standing queue never empties, because calls arrive faster than they are served, so it only adds
- * latency. See Nichols and Jacobson, "Controlling Queue Delay" (2012), as adapted in Maurer, "Fail at Scale" (2015).
+ * so it is allowed to be long. A standing queue is one that never empties, because calls arrive faster than they are served. Such a
+ * queue only adds latency. See Nichols and Jacobson, "Controlling Queue Delay" (2012), as adapted in Maurer, "Fail at Scale"
+ * (2015).
  *
- * The queue is measured only after some calls have been served, and the time between two measurements is capped. This keeps a
- * process that was paused from mistaking its backlog for overload. A shrinking queue is never a standing queue, however long it
- * takes to drain.
+ * A process that resumes from a pause must not mistake its backlog for overload. The queue is therefore measured only after some
+ * calls have been served, and a long gap between two measurements counts as a short one. A shrinking queue is never a standing
+ * queue, however long it takes to drain.
  */
 
 export interface ControlledDelayOptions {
@@ -24,7 +25,7 @@ export class ControlledDelay {
   readonly #options: ControlledDelayOptions;
   /** How long the queue has been nonempty, as of the last measurement. Resets when the queue shrinks. */
   #leftForMs = 0;
-  /** The length of the queue at the start of that period. */
+  /** The length of the queue when `#leftForMs` started counting. */
   #leftAtFirst = 0;
   #isStanding = false;
   /** The last time that the queue was nonempty, or `undefined` if it has emptied since. */

@@ -1,6 +1,6 @@
 /**
  * A fair queue: each owner has its own queue, and the owners are served round-robin (Nagle, "On Packet Switches With Infinite
- * Storage", RFC 970). An owner that sends ten times as much only delays itself.
+ * Storage", RFC 970). An owner that sends far more than the others delays only its own items.
  *
  * Invariants (test/property/overload.test.ts): an owner's items keep their order, no owner is served twice in a row while another
  * is waiting, and no item is lost or duplicated.

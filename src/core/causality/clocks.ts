@@ -36,12 +36,12 @@ export function dotText({ replica, epoch, counter }: Dot): string {
 export type VectorClock = readonly Dot[];
 
 /**
- * The counter of a compacted entry, which covers every write in its epoch and in its replica's earlier epochs (see
- * `closed-epochs.ts`). A compacted entry is always its replica's first entry in a clock.
+ * The counter value that marks a clock entry as compacted (see `closed-epochs.ts`). A compacted entry covers all of a replica's
+ * writes up to and including the entry's epoch. It always precedes the replica's other entries in the clock.
  */
 export const allWrites: number = 2 ** 53 - 1;
 
-/** Compares with a literal instead of `allWrites` for speed: every write calls this for every entry. */
+/** Returns true for a compacted entry. Uses a literal instead of `allWrites` for speed, since every write calls this per entry. */
 export function isClosed({ counter }: Dot): boolean {
   return counter === 9_007_199_254_740_991;
 }
@@ -178,19 +178,19 @@ export function latestOf(clock: VectorClock, replica: ReplicaId): Dot | undefine
 export interface OwnReplica {
   readonly replica: ReplicaId;
   /**
-   * The lowest epoch that may be reused, or 0 for no limit. The process may have sent dots from lower epochs to other replicas and
-   * then lost them in a crash.
+   * The lowest epoch in which this replica may continue to write, or 0 for no limit. Lower epochs are unsafe, because the replica
+   * may have sent writes from them to its peers and then lost those writes in a crash.
    */
   readonly epochFloor: number;
   /** Forces a new epoch even if the last one could be reused. This is always safe. */
   readonly opensEpoch?: boolean;
-  /** Returns an unused epoch from the durable lease. */
+  /** Returns an unused epoch from the range that the store has reserved on disk. */
   nextEpoch(): number;
 }
 
 /**
- * Returns true if this replica's next write could reuse a dot, because `incoming` covers writes in a reusable epoch that the
- * replica has lost.
+ * Returns true if this replica's next write could reuse a dot. That is possible if `incoming` covers writes that this replica made
+ * and then lost, and their epoch is at least `epochFloor`.
  */
 export function couldReuseDot(
   local: VectorClock | undefined,
@@ -219,8 +219,8 @@ export function provesAmnesia(
 }
 
 /**
- * Returns the actor for a write that this replica coordinates. Starts a new epoch unless the replica provably has all its writes to
- * the key.
+ * Returns the actor for a write that this replica coordinates. Starts a new epoch unless the replica is certain that it hasn't lost
+ * any of its own writes to the key.
  */
 export function coordinatingActor(
   local: VectorClock | undefined,
@@ -235,7 +235,7 @@ export function coordinatingActor(
   return mine;
 }
 
-/** The default limit on how far a peer's time can be ahead of the local clock and still be adopted. */
+/** The default limit on clock skew. A node doesn't adopt a peer's time that is further ahead of the local clock than this. */
 export const aheadMicrosMax = 10_000_000;
 
 /**

@@ -1,7 +1,8 @@
 /**
  * Vector clock compaction. Identifiers use `closed` for "compacted". A store starts a new epoch for a key after each crash, so
- * clocks accumulate dead entries. Once every write from a store's earlier epochs is either known here or lost everywhere, one
- * compacted entry replaces them (`allWrites` in clocks.ts). `core/repair/complete-history.ts` decides when that is the case.
+ * clocks accumulate dead entries. A single compacted entry can replace the entries for a store's old epochs (`allWrites` in
+ * clocks.ts). This is safe once each write from those epochs has either reached this node or been lost on all nodes.
+ * `core/repair/complete-history.ts` checks that condition.
  *
  * A compacted clock simply covers a larger set of writes, so compacted and uncompacted records merge in any order and converge. If
  * old entries were just dropped, other replicas would restore them and anti-entropy would never finish.
@@ -13,9 +14,10 @@ import { allWrites, type Dot, isClosed, type VectorClock } from './clocks.ts';
 export const lastEpoch = 0xffff_ffff;
 
 /**
- * Returns the highest epoch of a store that is safe for compaction: if a key has a clock entry at or below that epoch, this node
- * has all of the key's writes from the store's epochs before that entry. `lastEpoch` means that the store is retired and all its
- * writes are known. 0 means that nothing can be compacted.
+ * Returns the epoch limit for compacting a store's clock entries. Suppose that a key's clock has an entry for epoch E of the store,
+ * and E is at most the limit. This node is then guaranteed to have all writes that the store made to the key in epochs below E.
+ *
+ * `lastEpoch` means that the store is retired and all its writes are known. 0 means that nothing can be compacted.
  */
 export type CompleteTo = (replica: number) => number;
 
@@ -45,8 +47,8 @@ export function closeEpochs<Version extends Seen>(
 }
 
 /**
- * Removes the epochs that `clock` has compacted from the versions' own clocks. All replicas remove the same entries, and doing so
- * is safe because every version that those entries covered is gone.
+ * Removes from each version's clock the entries for epochs that are compacted in `clock`. All replicas remove the same entries.
+ * This is safe, because the versions that those entries covered have already been superseded.
  */
 export function withoutClosed<Version extends Seen>(
   versions: readonly Version[],

@@ -31,7 +31,7 @@ import {
 } from './record.ts';
 
 export interface UpdateIntent extends Update {
-  /** The changes that the client has seen, which limit what it removes. If undefined, it removes whatever a quorum has. */
+  /** The changes that the client has seen. A removal affects only these. If undefined, it affects all changes that a quorum has. */
   readonly context: CausalContext | undefined;
   /** True if the request may have been sent before. */
   readonly isRetry: boolean;
@@ -106,8 +106,8 @@ export function decideUpdate(
   const known = local?.clock ?? emptyClock;
   const removes = changes.some(removesSeen);
   const seen = withKnownEpochs(context ?? emptyContext, known);
-  // If the context has compacted epochs that aren't compacted here, the local clock can't prove that this replica has all the
-  // writes from those epochs.
+  // The context is usable only if all of its compacted epochs are also compacted in the local clock. Otherwise this replica may be
+  // missing writes from those epochs.
   const isTold = context !== undefined && seen === context;
   const needsQuorum = (removes && !isTold) || intent.isRetry;
   const isReached = !removes || clockReaches(known, seen);

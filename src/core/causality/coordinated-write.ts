@@ -62,7 +62,7 @@ export interface WriteIntent {
   readonly causality: Causality;
   readonly expiry: Expiry;
   readonly requestId: Uint8Array | undefined;
-  /** In last-write-wins buckets, backdates the write to just after its context, so that later writes win. */
+  /** In last-write-wins buckets, gives the write a timestamp just after its context's, so that it loses to any newer write. */
   readonly keepsLater?: boolean;
 }
 
@@ -83,8 +83,8 @@ export interface AppliedWrite {
   /** The results of this update and `UpdateIntent.others`, in order. An undefined entry must be applied separately. */
   readonly made?: readonly (AppliedUpdate | undefined)[];
   /**
-   * True if the write only removes from a CRDT. It is then exempt from the record size limit, even if its metadata grows the
-   * record.
+   * True if the write only removes data from a CRDT. Such a write is exempt from the record size limit, even if the metadata that
+   * it adds makes the record larger.
    */
   readonly isRemoval?: boolean;
 }
@@ -101,10 +101,10 @@ export type WriteDecision =
   | {
       readonly kind: 'refused';
       /**
-       * `context-not-reached` means that this replica must catch up first. Either the context has compacted epochs that aren't
-       * compacted here and the other replicas haven't been read yet, or it has an individual dot that this replica hasn't received.
-       * A clock can't cover that dot without also covering the actor's earlier writes, so the missing version would arrive later
-       * and become a sibling of the write that superseded it.
+       * `context-not-reached` means that this replica must catch up before it can apply the write. There are two causes:
+       * - An epoch is compacted in the context but not in the local clock, and the other replicas haven't been read yet.
+       * - The context has an individual dot whose version hasn't arrived here. Adding that dot to the clock would also cover the
+       *   actor's earlier writes. Leaving it out would turn the version into a sibling of the write that was meant to supersede it.
        */
       readonly why:
         | 'key-exists'
@@ -122,8 +122,8 @@ export interface WriteRules {
   readonly nowMicros: number;
   readonly requests?: KeyRequests | undefined;
   /**
-   * True if the replica must catch up when the context has compacted epochs that aren't compacted here. If false, the writer is
-   * assumed to have seen all the writes that this replica has from those epochs.
+   * Applies if an epoch is compacted in the context but not in the local clock. If true, the replica must catch up first. If false,
+   * the writer is assumed to have seen all the writes that this replica has from that epoch.
    */
   readonly needsClosed?: boolean;
   /** True if this replica has just merged the records of a quorum. */
@@ -146,7 +146,7 @@ export function decideWrite(
     const earlier = versionOfRequest(local, requestId);
     if (earlier !== undefined) {
       if (!sameBody(earlier.value, value)) return { kind: 'refused', why: 'request-id-reused' };
-      // The earlier version's clock omits compacted epochs, so take them from the retry's context.
+      // The stored version's clock omits compacted epochs, so copy those epochs from the retry's context.
       const sent = causality.kind === 'context' ? causality.context.clock : emptyClock;
       const seen = { clock: joinClocks(earlier.clock, sent), dots: [], writtenAt: earlier.writtenAt };
       const context = contextAfterWrite(seen, earlier.dot, earlier.writtenAt);
@@ -226,10 +226,10 @@ export function decideWrite(
 }
 
 /**
- * Returns true if the key may hold a counter, so that this replica must catch up before it applies a delete or a put with a
- * context. Deleting a counter records the counter's total, so the replica needs that total, and reads it from a quorum if it
- * doesn't have the key. A put must not replace a counter, so the replica reads the other replicas once, and anything that it still
- * lacks becomes a sibling.
+ * Returns true if this replica must catch up first because the key may hold a counter. This applies to two kinds of write:
+ * - A delete records the counter's total. If this replica doesn't have the key, it must read the total from a quorum.
+ * - A put with a context must not replace a counter, so this replica reads from the other replicas once. Any data that is still
+ *   missing after that read becomes a sibling when it arrives.
  */
 function mustCatchUp(
   local: VersionedRecord | undefined,
@@ -266,8 +266,8 @@ function seenBy(causality: Causality, local: VersionedRecord | undefined): Causa
 }
 
 /**
- * Replaces each compacted entry of the context that the local clock doesn't cover with the local entries from the same epochs.
- * Otherwise a client could forge a compacted entry and hide future writes.
+ * Removes from the context any compacted entry that the local clock doesn't cover, and substitutes the local clock's entries for
+ * the same epochs. Otherwise a client could forge a compacted entry and hide future writes.
  */
 export function withKnownEpochs(seen: CausalContext, known: VectorClock): CausalContext {
   if (!hasClosed(seen.clock)) return seen;

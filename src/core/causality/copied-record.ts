@@ -11,8 +11,9 @@ const crcLength = 4;
 const flagRequestId = 2;
 
 /**
- * Returns true if `receiveRecord` would return the record unchanged and `RequestMemory.learn` would ignore it: it has one version,
- * no request ID (unless `ignoresRequests`), and a clock without this replica. Throws MalformedError on a checksum mismatch.
+ * Returns true if the record can be stored without calling `receiveRecord` or `RequestMemory.learn`. The record must have a single
+ * version, no request ID (unless `ignoresRequests` is set), and no clock entry for this replica. Throws MalformedError on a
+ * checksum mismatch.
  */
 export function isStoredAsCopied(
   bytes: Uint8Array,

@@ -154,7 +154,7 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
 const scratch = new ScratchWriter();
 const nothing = new Uint8Array(0);
 
-/** The result is valid until the next call. It uses a scratch buffer, because measuring a state costs as much as encoding it. */
+/** Encodes a state into a scratch buffer, which the next call overwrites. Measuring the state first would double the cost. */
 function encodedState(state: TypedState, clock: VectorClock): Uint8Array {
   scratch.clear();
   encodeState(state, new StateWriter(scratch, clock));
@@ -281,8 +281,8 @@ const bindingLength = 8;
 const tokenCounterMax = 2 ** 48;
 
 /**
- * Returns true if a client may send this dot. Revisions of linearizable keys have a higher limit, because they can skip ahead and
- * no store derives its next revision from one that a client sent.
+ * Returns true if the dot's counter is small enough to accept from a client. The limit is higher for revisions of linearizable
+ * keys, because revisions can skip ahead. That is safe, because a store never derives a new revision from a client's input.
  */
 export function isCounterInBounds({ replica, counter }: Dot): boolean {
   return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);

@@ -6,7 +6,7 @@ import { StateWriter } from '../crdt/state-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
 import { isLive, type VersionedRecord } from './record.ts';
 
-/** How many bytes an in-place change, such as a counter increment, may add for dots and longer numbers. */
+/** The number of bytes by which an in-place change, such as a counter increment, may grow a record without counting as new data. */
 export const bytesInPlaceMax = 16;
 
 export function growsRecord(before: VersionedRecord | undefined, after: VersionedRecord): boolean {

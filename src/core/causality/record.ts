@@ -127,8 +127,9 @@ export function versionOfRequest(record: VersionedRecord, requestId: Uint8Array)
 }
 
 /**
- * Returns the versions that readers see. If a request has several attempts, keeps the one that expires last, or the smallest dot on
- * a tie. The record's clock covers the hidden attempts, so a write with the reader's context supersedes them too.
+ * Returns the versions that readers see. If retries created several versions for one request, only the version that expires last is
+ * returned, and the smallest dot breaks a tie. The record's clock still covers the hidden versions, so a write with the reader's
+ * context supersedes them too.
  */
 export function distinctVersions({ versions }: Pick<VersionedRecord, 'versions'>): readonly Version[] {
   if (versions.length < 2) return versions;
@@ -151,8 +152,8 @@ export function siblingsOf(record: VersionedRecord | undefined): number {
 }
 
 /**
- * Returns the number of siblings including `written`, so more than 1 indicates concurrent writes. Returns 0 (unknown) if `written`
- * has already been superseded.
+ * Returns the number of siblings, including `written`. A result above 1 means that there were concurrent writes. Returns 0
+ * (unknown) if `written` has already been superseded.
  */
 export function siblingsIncluding(record: VersionedRecord, written: Dot): number {
   const version = record.versions.find(({ dot }) => sameDot(dot, written));
@@ -235,7 +236,7 @@ export function contextAfterWrite(seen: CausalContext, written: Dot, writtenAt: 
   const isNext = counterOf(seen.clock, written) === written.counter - 1;
   if (isNext) return { clock: withDot(seen.clock, written), dots: seen.dots, writtenAt: latest };
   if (covers(seen.clock, written)) return { clock: seen.clock, dots: seen.dots, writtenAt: latest };
-  // Keep only each actor's latest individual dot, because a writer that continues from its own write has superseded that write.
+  // Keep only one individual dot per actor. If the context already had one for this actor, the new write has superseded it.
   return { clock: seen.clock, dots: withDot(seen.dots, written), writtenAt: latest };
 }
 

@@ -148,8 +148,8 @@ export class RequestMemory {
   }
 
   /**
-   * Returns the attempt with the smallest dot among those that the record's clock covers. Other attempts are ignored, because they
-   * are still being written or were lost with a corrupt record.
+   * Returns the cached attempt with the smallest dot. Ignores attempts that the record's clock doesn't cover, because they are
+   * still being written or were lost when a record became corrupt.
    */
   attemptSeen(
     recordKey: Uint8Array,
@@ -214,11 +214,13 @@ export function hasSeenRequest(
 }
 
 /**
- * Removes the versions whose request was superseded (R2) from the merge of `a` and `b`, but always keeps at least one version. A
- * request was superseded if one of the version's duplicates meets either condition:
- * - A version from another request has a clock that covers the duplicate.
- * - `a` or `b` covers the duplicate, but holds neither that duplicate nor one with a smaller dot. Release 0.1 keeps only the
- *   duplicate with the smallest dot, so treating the others as superseded would discard the only copy on a 0.1 node.
+ * Applies R2 to the merge of `a` and `b`: removes each version that has a superseded duplicate, but always keeps at least one
+ * version. A duplicate D counts as superseded in either of these cases:
+ * - The clock of a version from another request covers D.
+ * - The clock of `a` or `b` covers D, but that record holds neither D nor a duplicate with a smaller dot.
+ *
+ * The check for a smaller dot is needed because release 0.1 drops all duplicates except the one with the smallest dot. If the
+ * dropped duplicates counted as superseded, the only remaining version of the write would be removed too.
  */
 export function withoutReplaced(
   merged: VersionedRecord,
@@ -228,7 +230,7 @@ export function withoutReplaced(
 ): VersionedRecord {
   const { versions, clock } = merged;
   if (versions.length < 2) return merged;
-  // Duplicates have equal clocks only if they all omit the same compacted epochs.
+  // Remove the compacted epochs from both sides first, so that duplicates have equal clocks.
   const sides = [a, b].map((side) => ({ clock: side.clock, versions: withoutClosed(side.versions, clock) }));
   const all = sides.flatMap((side) => side.versions);
   const isReplaced = (version: Version): boolean =>
@@ -278,9 +280,9 @@ function areDuplicates(a: Version, b: Version): boolean {
 }
 
 /**
- * Merges a received record into the local one and drops superseded requests. If the received record has writes that this replica
- * made and then lost, also adds a new epoch (counter 1, no version), so that later writes can't reuse the lost dots. Epochs below
- * the epoch floor don't need this, because they are never reused.
+ * Merges a received record into the local one and drops superseded requests. The received record may contain writes that this
+ * replica made and then lost. In that case, a new epoch is added to the clock (counter 1, no version), so that later writes can't
+ * reuse the lost dots. This is unnecessary if the lost writes are below the epoch floor, because those epochs are never reused.
  */
 export function receiveRecord(
   local: VersionedRecord | undefined,

@@ -3,13 +3,13 @@
 export const watermarkEveryMs = 1_500;
 
 const aheadOfWallMicros = 5_000_000;
-/** A hybrid clock that is ahead of the wall clock advances by only one microsecond per write, so a small lead is enough. */
+/** How far the watermark stays ahead of the hybrid clock. When that clock leads the wall clock, it gains only 1 µs per write. */
 const aheadOfHybridMicros = 500_000;
 
 /**
- * Returns the next watermark, which stays ahead of both clocks. Its lead over the hybrid clock is small, because that lead
- * accumulates with every restart. The watermark increases even if the wall clock moves back, because peers use it to detect a
- * rollback (membership/store-witness.ts).
+ * Returns the next watermark, which is ahead of both the wall clock and the hybrid clock. The margin over the hybrid clock is
+ * small, because each restart moves the hybrid clock forward by that margin. The watermark increases even if the wall clock moves
+ * back, because peers would take a lower watermark for a rollback (membership/store-witness.ts).
  */
 export function nextWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
   return Math.max(wallMicros + aheadOfWallMicros, hybridMicros + aheadOfHybridMicros, storedMicros + 1);

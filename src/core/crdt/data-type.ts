@@ -20,7 +20,7 @@ export interface Clocks {
 
 /** The write that makes a change. */
 export interface Write {
-  /** The write's dot. The coordinating replica has seen every dot in the state that the write changes. */
+  /** The write's dot. Before the write, the coordinating replica has already seen all the dots in the current state. */
   readonly dot: Dot;
   /** The hybrid clock time in microseconds since 1970. It's later than every change that the replica has seen. */
   readonly writtenAt: number;
@@ -33,8 +33,8 @@ export type HasSeen = (dot: Dot) => boolean;
 export interface DataType<State, Change, Value> {
   readonly empty: State;
   /**
-   * True if a removed field keeps its state, because other replicas may still be incrementing it. Removing such a field is all or
-   * nothing: the removal has no effect if the field has changes that the remover hasn't seen.
+   * True if a field of this type keeps its state after removal, because other replicas may still be incrementing the field. Such a
+   * removal is all or nothing: it has no effect if the field has changes that the removing client hasn't seen.
    */
   readonly keepsRemoved: boolean;
   merge(a: State, b: State, clocks: Clocks): State;

@@ -1,6 +1,7 @@
 /**
- * Maximum and minimum registers. Each change incorporates the values that its replica has seen, so there is one entry unless
- * changes are concurrent. As a result, if a change is concurrent with the field's removal, the old maximum or minimum can survive.
+ * Maximum and minimum registers. A change replaces all the entries that its replica has seen with one entry that holds the extreme
+ * value. A register therefore has several entries only after concurrent changes. If a change is concurrent with the field's
+ * removal, the change may carry over the maximum or minimum from before the removal.
  */
 
 import type { Dot } from '../causality/clocks.ts';

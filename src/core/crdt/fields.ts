@@ -64,7 +64,7 @@ export type Path = readonly Uint8Array[];
 export interface Field {
   readonly path: Path;
   readonly type: TypeName;
-  /** The dots of the writes that no removal or later change has seen. The field exists only if this list is nonempty. */
+  /** The dots of the writes to this field that haven't been removed or superseded. The field exists only if there are any. */
   readonly dots: DotStore;
   readonly state: unknown;
 }
@@ -100,7 +100,7 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return mergeSorted(fields, [target], compareFields, (field, added) => {
     if (added === undefined) return field;
     const before = field ?? added;
-    // A deletion that was merged from another replica leaves a counter's rows unchanged, so clear them here.
+    // If another replica removed this counter, the merge left the counter's rows unchanged, so clear the rows here.
     const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
     return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   });

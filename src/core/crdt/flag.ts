@@ -4,7 +4,7 @@ import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
-/** The state holds the dots of the enable operations that no disable operation has seen. */
+/** The state holds the dot of each enable operation until a disable operation observes and removes that dot. */
 export const flag: DataType<DotStore, boolean, boolean> = {
   empty: noDots,
   keepsRemoved: false,

@@ -1,8 +1,9 @@
 /**
- * A G-Counter, which only increases. Each actor increments only its own row, so the larger of two values for a row is the newer.
+ * A G-Counter, which only increases. Each actor increments only its own row, so a merge keeps the larger value of each row.
  *
- * A removed counter keeps its rows, because another replica may still increment them. The removal raises `removed` to `counted`, so
- * after a concurrent increment, the counter's value is exactly the amount of that increment.
+ * A removed counter keeps its rows, because another replica may still increment them. The removal sets each row's `removed` field
+ * to its `counted` field. If an increment is concurrent with the removal, the counter ends up with just the amount of that
+ * increment.
  */
 
 import { type Actor, compareActors } from '../causality/clocks.ts';

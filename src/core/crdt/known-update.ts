@@ -1,6 +1,6 @@
 /**
- * An update whose request ID is kept in the record, so that a retry isn't applied twice. A busy counter has 32 known updates, and
- * every write decodes and encodes them all.
+ * An update whose request ID is kept in the record, so that a retry isn't applied twice. This class is on a hot path: a busy
+ * counter keeps 32 of these updates, and every write decodes and encodes them all.
  */
 
 import type { Actor, Dot } from '../causality/clocks.ts';

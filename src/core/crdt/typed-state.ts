@@ -24,9 +24,9 @@ import { mergeSorted } from './merge-sorted.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
- * The expiry of a state. In a merge, the most recently set expiry wins. The exception is an expiry that came with what a replica
- * took for the key's first change (`isFirst`). It loses to an earlier expiry, because that replica may not have received the key
- * yet.
+ * The expiry of a state. In a merge, the most recently set expiry normally wins. `isFirst` marks an expiry that a replica set when
+ * it created the key, because it had no state for that key. The key may already have existed on other replicas, so such an expiry
+ * loses to one that was set earlier.
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
@@ -82,8 +82,8 @@ export function mergeStates(
   }
   const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
   if (merged === a || b === undefined) return merged;
-  // Merge again in the other direction to reuse the objects of `b`. The clock of `b` can serve for both sides, because it covers
-  // everything in `b`.
+  // Merge the result into `b`, so that `b` itself is returned if it is equal to the result. Passing the clock of `b` for both sides
+  // is safe, because that clock covers everything in `b`.
   return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
 }
 
@@ -97,8 +97,8 @@ export function updateState(
   const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
   const before = state ?? emptyState;
   const lives = isLiveState(before, nowMicros);
-  // An expired value restarts from empty. The exception is a touch, which has no changes: it just found the value live, and has
-  // told its client that the value will be kept.
+  // An update to an expired value starts from an empty state. A touch (an update without changes) keeps the fields instead, because
+  // it has just read the value as live and has promised the client to keep it.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
@@ -130,7 +130,7 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** When a state was deleted or expires, which may be in the future, and the TTL that it had. */
+/** The time at which a state was deleted or expires, and the state's TTL. The time may be in the future. */
 export interface StateDeath {
   readonly deadSinceMicros: number;
   readonly ttlMicros: number;
@@ -194,9 +194,9 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
 }
 
 /**
- * Returns true if the first state had expired or been deleted before another replica, which had never seen it, recreated the key.
- * The old expiry must not apply to the new value. If several replicas recreate the key, the merge order may decide what survives,
- * but the replicas still converge.
+ * Returns true if the first state expired or was deleted, and a replica that had never seen that state then recreated the key with
+ * the second state. The old expiry must not apply to the new value. If several replicas recreate the key, the merge order may
+ * decide what survives, but the replicas still converge.
  */
 function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: next }: TypedState): boolean {
   if (!next.isFirst || next.setAt <= expiry.setAt || next.expiresAt === expiry.expiresAt) return false;
@@ -204,7 +204,9 @@ function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: nex
   return endedAt !== undefined && endedAt <= next.setAt;
 }
 
-/** Returns `state` as it would be if the replica that recreated the key had known about it. `known` is that replica's clock. */
+/**
+ * Clears the old `state` of a key that another replica has recreated, and gives it the new expiry. `known` is that replica's clock.
+ */
 function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
   const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));
   return { ...state, fields, expiry: { ...expiry, isFirst: false } };
@@ -229,7 +231,7 @@ function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   return (b.expiresAt ?? never) > (a.expiresAt ?? never) ? b : a;
 }
 
-/** Adds an update, which is normally the latest. Timestamps only stop increasing if a client forges a far-future context. */
+/** Adds an update, which normally has the latest timestamp. It may not if a client has forged a context with a far-future time. */
 function withLatest(updates: readonly KnownUpdate[], known: KnownUpdate): readonly KnownUpdate[] {
   const last = updates.at(-1);
   return last === undefined || last.writtenAt < known.writtenAt

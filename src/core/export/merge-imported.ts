@@ -1,13 +1,14 @@
 /**
- * Merges an imported record, which may be old or from another cluster, with the record that a quorum of replicas holds. This is the
- * same merge as in a repair, so a record can be imported twice or while clients write the key. Two cases are rejected:
+ * Merges an imported record with the record that a quorum of replicas holds. The imported record may be old or come from another
+ * cluster. Repairs use the same merge, so it is safe to import a record twice, or while clients are writing the key. Two cases are
+ * rejected:
  *
- * - The file was edited, and gives a different value to a write that the key already has. Each replica would keep the value that
- *   it saw first, and the replicas would never converge.
- * - The key's compacted epochs (causality/closed-epochs.ts) cover a write that the key never had. A merge would drop that write and
- *   the versions it superseded. This can happen because compaction considers only writes within the cluster, not those in files.
- *   Also, if a key is copied, a store that has written it opens a new epoch in the copy but keeps using the old epoch in the
- *   original.
+ * - The file was edited, so the same dot has different values in the file and in the cluster. Each replica would keep the value
+ *   that it saw first, and the replicas would never converge.
+ * - The file has a write that the key never received, but the key's compacted epochs (causality/closed-epochs.ts) cover that write.
+ *   A merge would drop both the write and the versions that it superseded. This can happen because compaction doesn't know about
+ *   writes that exist only in files. It can also happen after a key is copied: a store that wrote the original starts a new epoch
+ *   for the copy, but keeps writing to the original in the old epoch.
  */
 
 import { covers, type Dot, emptyClock, joinClocks, sameClock, sameDot } from '../causality/clocks.ts';
@@ -28,7 +29,7 @@ export type ImportDecision =
   | { readonly kind: 'contained' }
   /** The key has a different write with the same dot. */
   | { readonly kind: 'differs'; readonly dot: Dot }
-  /** The key's clock covers this write, but the key never had it. */
+  /** The key's clock covers this write, but the key never received the write. */
   | { readonly kind: 'forgotten'; readonly dot: Dot };
 
 const nothing: VersionedRecord = { clock: emptyClock, versions: [] };
@@ -62,8 +63,9 @@ function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
 }
 
 /**
- * Finds an imported write that the key's clock covers but that the key never had. If the key had ever had the write, it would hold
- * a later version that superseded it. The imported clock can't cover that later version, or the file wouldn't contain the write.
+ * Finds an imported write that the key's clock covers even though the key never received the write. A write that the key did
+ * receive is either still there or was superseded by a later version. Only versions that the imported clock doesn't cover can be
+ * that later version, because the file would otherwise not contain the write.
  */
 function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
   if (!hasClosed(held.clock)) return undefined;

@@ -1,13 +1,14 @@
 /**
  * Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2016), extended to N replicas and zones. Each partition
- * walks the ring clockwise and takes the first N nodes with spare capacity, in distinct zones if possible. A node's capacity is (1
- * + e) times its fair share.
+ * walks the ring clockwise and takes the first N nodes with spare capacity, in distinct zones if possible. A node's capacity is its
+ * fair share multiplied by (1 + e).
  *
- * The paper places single balls, which always fit somewhere. With N replicas, the only spare capacity may be on nodes or in zones
- * that the partition already uses. The partition then overloads a node, and a final pass moves the surplus along a chain of
- * exchanges (x gives a partition to y, and y gives another to z, which has room). A partition's valid replica sets are the bases of
- * a matroid, and the fair shares solve the fractional problem. A shortest chain therefore always exists and preserves the placement
- * rules, so no node ends up over capacity.
+ * In the paper, each item has a single copy, which always fits somewhere. With N replicas, the only spare capacity may be on nodes
+ * or in zones that the partition already uses. The partition then overloads a node, and a final pass moves the surplus along a
+ * chain of exchanges (x gives a partition to y, and y gives another to z, which has room).
+ *
+ * Such a chain always exists, and the shortest one preserves the placement rules, so no node ends up over capacity. The proof
+ * relies on two facts: a partition's valid replica sets are the bases of a matroid, and the fair shares are a fractional solution.
  */
 
 import { assert } from '../assert.ts';
@@ -16,8 +17,9 @@ import type { LayoutMember } from './layout.ts';
 import { firstAtOrAfter, type Ring } from './ring.ts';
 
 /**
- * e: how far a node's load may exceed its fair share. A smaller value balances better but moves more partitions on membership
- * changes (see docs/internals/placement.md). It must not change during a cluster's lifetime.
+ * The parameter e, which is the fraction by which a node's load may exceed its fair share. A smaller value gives a better balance,
+ * but moves more partitions on membership changes (see docs/internals/placement.md). It must not change during a cluster's
+ * lifetime.
  */
 export const loadSlack = 0.05;
 
@@ -49,8 +51,8 @@ export function assignReplicas(
   copies: number,
 ): Uint16Array {
   const assignment = new Assignment(members, ring, partitions, copies);
-  // The partitions that are placed last find their nearest nodes full. Bit-reversed order spreads those partitions over the whole
-  // ring, whereas ring order would put them all at the end.
+  // By the time the last partitions are placed, their nearest nodes are full. Placing partitions in bit-reversed order spreads
+  // those last partitions evenly over the ring, instead of clustering them at its end.
   const bits = 31 - Math.clz32(partitions);
   for (let turn = 0; turn < partitions; turn++) assignment.place(reverseBits(turn, bits));
   assignment.passSurplusOn();
@@ -119,7 +121,7 @@ class Assignment {
         if (walked >= ring.size) break;
         const node = ring.owner[withRoom] as number;
         if (fits(node)) this.#take(first + chosen++, node);
-        // On a long walk, check once that a suitable node exists before circling the whole ring.
+        // After many rejections, check once whether any suitable node exists, to avoid walking the whole ring for nothing.
         else if (++rejected === this.#loads.length && !this.#anyHasRoom(fits)) break;
         position = withRoom + 1 === ring.size ? 0 : withRoom + 1;
         walked++;

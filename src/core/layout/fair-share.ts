@@ -1,6 +1,6 @@
 /**
- * Divides partitions among members by weight, within the placement rules. A node holds at most one copy of each partition. A zone
- * holds at most one copy if there are enough zones, and at least one otherwise.
+ * Divides partitions among members by weight, within the placement rules. A node holds at most one copy of each partition. If there
+ * are at least as many zones as copies, each zone holds at most one copy. Otherwise each zone holds at least one.
  */
 
 import type { LayoutMember } from './layout.ts';

@@ -1,8 +1,8 @@
 /**
  * Buckets whose keys have the same replicas form a class. Replica sets, Merkle trees and anti-entropy are tracked per class. A
  * bucket's class is normally its replication factor. While that factor is changing, the class encodes both the old and the new
- * factor. The class stays the same in every phase unless the change is aborted, so the trees don't need rebuilding. Classes are
- * sent to peers as one byte, so this encoding must not change.
+ * factor. A bucket keeps that class through all phases of the change, unless the change is aborted, so its Merkle trees don't need
+ * rebuilding between phases. Classes are sent to peers as one byte, so this encoding must not change.
  */
 
 import { assert } from '../assert.ts';
@@ -11,14 +11,14 @@ import type { ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
 /** Identifies the buckets whose keys have the same replicas. It's not a replication factor: use `copiesOf` to get one. */
 export type OwnerClass = number & { readonly brand: 'OwnerClass' };
 
-/** Returns the class of buckets whose replication factor isn't changing, which includes all linearizable buckets. */
+/** Returns the class of a bucket whose replication factor isn't changing. Linearizable buckets always have such a class. */
 export function stableOwnerClass(replication: number): OwnerClass {
   return replication as OwnerClass;
 }
 
 export const copiesMax = 15;
 
-/** A class's replication factor in the current arrangement and in the other arrangement of a change. */
+/** A class's two replication factors during a change. `present` is the old factor until the cleanup phase, and then the new one. */
 export interface ClassCopies {
   readonly present: number;
   readonly other: number;

@@ -74,7 +74,7 @@ export function recordKeysOf(bucket: string): { readonly from: Uint8Array; reado
   return { from, to };
 }
 
-/** Returns the prefix that determines placement: everything through the group, or the whole key if it has no group. */
+/** Returns the part of a record key that determines placement: the bucket and group, or the whole key if it has no group. */
 export function placingPart(recordKey: Uint8Array): Uint8Array {
   let at = 0;
   // Every character of a bucket name is greater than `withGroup`.
@@ -128,7 +128,7 @@ function beginsWith(bytes: Uint8Array, bucket: string): boolean {
   return true;
 }
 
-/** Returns true if a valid separator (and group, if any) follows a bucket name of this length. */
+/** Returns true if the first `length` bytes (the bucket name) are followed by a valid separator and, if needed, a valid group. */
 function isNamed(bytes: Uint8Array, length: number): boolean {
   if (bytes[length] === withoutGroup) return true;
   const groupLength = bytes[length + 1] ?? 0;

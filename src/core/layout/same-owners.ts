@@ -2,8 +2,8 @@ import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { LayoutMember } from './layout.ts';
 
 /**
- * Returns true if two maps give every key the same replicas, so that what replicas know about each other stays valid. It is
- * conservative and doesn't compare individual partitions. Buckets that exist in only one map are ignored.
+ * Returns true if two cluster maps give every key the same replicas. A replica's knowledge of its peers then stays valid under the
+ * new map. The check is conservative and doesn't compare individual partitions. Buckets that exist in only one map are ignored.
  */
 export function hasSameOwners(
   one: Pick<ClusterMap, 'present' | 'change'>,

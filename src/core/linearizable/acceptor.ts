@@ -19,18 +19,20 @@ export type OwnerCall =
   /** Reads the acceptor's record. `round` is the leader's ballot, or 0 for a leaderless read. */
   | { readonly kind: 'read'; readonly round: number }
   /**
-   * A leader's write. `stamp` is a version number from the leader's ballot. `mends` is the ID of the corruption that this write
-   * repairs, or 0. The leader must have learned of that corruption before it created the record.
+   * A write from the leader. `stamp` is a version number from the leader's ballot. If the write replaces a corrupt record, `mends`
+   * is that record's `damage` ID, and otherwise 0. The leader must have received that ID before it created the new record.
    */
   | { readonly kind: 'write'; readonly stamp: number; readonly mends: number }
   /**
-   * A copy of another acceptor's record. It counts as a delayed write from the leader that wrote the record, so an acceptor that
-   * has promised a higher ballot rejects it. A copy doesn't raise the promise, because older records of other keys may still need
-   * to be copied. Promises for ballots up to `roundsFrom` are ignored, because those ballots have no leaders left (see
-   * `roundsFromOf`). Otherwise the cluster could never recreate lost copies.
+   * A copy of another acceptor's record. The acceptor treats it as a delayed write from the leader that wrote the record, and so
+   * rejects it after promising a higher ballot. Accepting a copy doesn't raise the promise, because that would block copies of
+   * other keys from lower ballots.
+   *
+   * A promise for a ballot up to `roundsFrom` doesn't block copies, because no leader can still use that ballot (see
+   * `roundsFromOf`). Without this exception, the cluster could never replace lost replicas of a record.
    */
   | { readonly kind: 'copy'; readonly stamp: number; readonly roundsFrom: number }
-  /** Removes a tombstone that all acceptors have reported. */
+  /** Removes a tombstone after all acceptors have reported that they hold it. */
   | {
       readonly kind: 'remove';
       readonly round: number;
@@ -41,7 +43,7 @@ export type OwnerCall =
   | { readonly kind: 'raise-floor'; readonly round: number; readonly floor: number };
 
 export type OwnerResponse =
-  /** The acceptor has promised ballot `round`, or holds a record written in it, and `round` is higher than the call's ballot. */
+  /** The call's ballot is lower than `round`. The acceptor has either promised `round` or holds a record from that ballot. */
   | { readonly kind: 'refused'; readonly round: number }
   /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
   | { readonly kind: 'damaged'; readonly damage: number }
@@ -51,7 +53,7 @@ export type OwnerResponse =
 
 export interface OwnerDecision {
   readonly response: OwnerResponse;
-  /** The promise after the call, which is the same object if unchanged. It must be persisted no later than `change`. */
+  /** The promise after the call, or the same object if unchanged. It must be persisted before or together with `change`. */
   readonly promise: PartitionPromise;
   /** Whether to replace the key's record with the call's record, or to remove it. */
   readonly change: 'store' | 'remove' | undefined;
@@ -68,7 +70,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   if (round < least && !isReader)
     return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
-  // The incoming record may be older than the corrupt one, unless the leader wrote it after learning of the corruption.
+  // Only a write that repairs this corruption may replace a corrupt record. Any other record could be older than the corrupt one.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
     return { response: held, promise, change: undefined };
   switch (call.kind) {
@@ -92,6 +94,6 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
 /** Returns the lowest ballot that the acceptor accepts for this call. */
 function leastRound({ round }: PartitionPromise, held: HeldRecord, call: OwnerCall): number {
   if (call.kind === 'copy') return round > call.roundsFrom ? round : 0;
-  // A copied record may come from a higher ballot than the promised one. That ballot's leader has superseded all earlier leaders.
+  // A copied record may have a higher ballot than the promise. That proves that a newer leader exists, so reject lower ballots.
   return held.kind === 'found' ? Math.max(round, roundOf(held.stamp)) : round;
 }

@@ -3,7 +3,7 @@
  * early nor keep it alive.
  *
  * A record's lifetime is `expiresAt - writtenAt`. Both timestamps come from a single reading of one clock. Each replica uses its
- * monotonic clock to measure how long it has stored the record. The client sent its write before any replica stored it, so no
+ * monotonic clock to measure how long it has stored the record. That measurement starts after the client sent the write, so no
  * replica overestimates the value's age.
  */
 
@@ -16,12 +16,13 @@ export interface ExpiryClock {
 }
 
 /**
- * Once a replica has stored a record for this long, it also expires the record by the wall clock. This limits how late a long-lived
- * value can expire, since a replica underestimates a record's age if it received the record late or was down for a while.
+ * Once a replica has stored a record for this long, the record also expires when the wall clock passes `expiresAt`. A replica
+ * underestimates a record's age if it received the record late or was down for a while. This rule limits the resulting delay for
+ * long-lived values.
  */
 export const leaseMicrosMax = 3_600_000_000;
 
-/** The stored expiration time is adjusted to the current clock only if that changes it by at least this much. */
+/** `onCurrentClock` leaves the expiration time unchanged if the adjustment would be smaller than this. */
 const toleranceMicros = 100_000;
 
 type Expiring = LinearizableRecord & { readonly expiresAt: number };
@@ -44,8 +45,8 @@ export function remainingMicros(
 }
 
 /**
- * Converts the expiration time to the current wall clock. A write that keeps or extends the expiration time builds on the returned
- * record, so that the new record has the right lifetime even if the clock has jumped.
+ * Returns the record with `expiresAt` recomputed as the current wall clock time plus the remaining lifetime. A write that keeps or
+ * extends the expiration time starts from this result, so the new record has the right lifetime even if the clock has jumped.
  */
 export function onCurrentClock(record: Expiring, nowMicros: number, remaining: number): LinearizableRecord {
   const expiresAt = nowMicros + remaining;
@@ -53,8 +54,8 @@ export function onCurrentClock(record: Expiring, nowMicros: number, remaining: n
 }
 
 /**
- * Returns true if a node must forward the read to the leader. Only the leader expires values, so that an expired value never comes
- * back. `ageMs` is `undefined` if this node does not store the record.
+ * Returns true if the value may have expired, in which case the read must go to the leader. Only the leader may declare a value
+ * expired, which ensures that the value never reappears. `ageMs` is `undefined` if this node does not store the record.
  */
 export function mayHaveExpired(record: Expiring, nowMicros: number, ageMs: number | undefined): boolean {
   if (record.expiresAt <= nowMicros) return true;

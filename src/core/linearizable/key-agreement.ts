@@ -20,7 +20,7 @@ export type OwnersCall =
   | {
       readonly kind: 'write';
       readonly record: LinearizableRecord;
-      /** The corruption that an acceptor reported before the record was written. */
+      /** Set if this write repairs a corrupt record. The acceptor must have reported the corruption before `record` was created. */
       readonly mends: ReportedCorruption | undefined;
     }
   | { readonly kind: 'remove'; readonly record: LinearizableRecord }
@@ -132,12 +132,12 @@ export function* writeRecord(
 }
 
 /**
- * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `written` if the key
- * had to be rewritten, which also proves that the ballot was still valid after the call began. Returns `undefined` if the outcome
- * is unknown.
+ * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `undefined` if the
+ * outcome is unknown. Returns `written` if the key had to be rewritten. A successful rewrite also proves that this node was still
+ * the leader at some point during this call.
  *
  * The rewritten record gets a version number from the current ballot. If it kept its old number, it could still be superseded by a
- * record from an intermediate ballot.
+ * record from a ballot between its original ballot and the current one.
  */
 export function* settle(
   lead: Leadership,

@@ -87,7 +87,7 @@ export function updateContent(
 ): UpdatedContent {
   const before = value && decodeContent(value);
   if (before?.kind === 'plain') return { kind: 'type-mismatch' };
-  // This exceeds the counter of every earlier change, because each change raised the revision.
+  // This is greater than the counter in any existing dot, because every earlier change increased the revision.
   const counter = revision + 1;
   const write = { dot: { ...linearizableWriter, counter }, writtenAt: counter, hasSeen: () => true };
   const start = before?.fields ?? [];

@@ -13,7 +13,8 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
 /**
- * A tombstone can be collected only in a later ballot, because acceptors then reject any delayed write that preceded the deletion.
+ * A tombstone can be collected only in a higher ballot than the one that wrote it. By then, acceptors reject any delayed write from
+ * before the deletion, so the key can't reappear.
  */
 export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
@@ -44,8 +45,8 @@ export function* collectDeletion(
 }
 
 /**
- * Rewrites the key if an acceptor lacks its newest record, or still holds a record that the other acceptors have removed. Copying
- * the record between acceptors wouldn't work, because they have since promised a higher ballot and would reject the copy.
+ * Rewrites the key if an acceptor lacks the newest record, or still holds a record that the other acceptors have removed. The
+ * acceptors can't fix this by copying from each other, because they reject copies from ballots below the one they have promised.
  */
 export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
@@ -61,8 +62,9 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
 }
 
 /**
- * Rewrites the key unconditionally. This is needed when an acceptor has reported a corrupt record. It is also needed for a new
- * acceptor, which the leader doesn't query yet and which may have promised a higher ballot than the record's.
+ * Rewrites the key unconditionally. This is needed when an acceptor has reported a corrupt record. It is also needed to get the key
+ * to a newly added acceptor. The leader doesn't query that acceptor yet, and the acceptor may reject a copy of the record because
+ * it has promised a higher ballot.
  */
 export function* rewriteRecord(
   lead: Leadership,
@@ -75,8 +77,8 @@ export function* rewriteRecord(
 }
 
 /**
- * During the joint phase, ensures that a majority of both the old and the new acceptors holds the key and the partition's revision
- * floor. Once that is true for every key, the new acceptors can take over.
+ * Runs in the joint phase of a membership change. Ensures that a majority of the old acceptors and a majority of the new acceptors
+ * hold the key and the partition's revision floor. Once that is true for every key, the new acceptors can take over.
  */
 export function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);

@@ -46,7 +46,7 @@ export const readRequest: KeyRequest = {
 
 export interface WaitingRequest {
   readonly request: KeyRequest;
-  /** The record that this request produced, once another request has included it in a batch. */
+  /** The record that this request produced. It is set when the request is applied as part of another request's batch. */
   made: LinearizableRecord | undefined;
 }
 
@@ -56,7 +56,7 @@ export type RequestDecision =
   | { readonly kind: 'replayed'; readonly revision: number }
   /** The request is a read, its condition is false, or its change can't be applied. */
   | { readonly kind: 'unchanged' }
-  /** The condition is false, possibly because an earlier attempt was applied and its ID has been evicted. */
+  /** The condition is false, but an earlier attempt may have succeeded. The record no longer lists request IDs that old. */
   | { readonly kind: 'forgotten' }
   | { readonly kind: 'id-reused' };
 
@@ -98,8 +98,9 @@ export function decideRequest(
 }
 
 /**
- * Returns the revision to report for the request that was applied at this version number. A request that changed only the
- * expiration time didn't create a revision, so the key still has its older revision unless it has been written since.
+ * Returns the revision to report for the request that was applied at version number `stamp`. This is normally `stamp` itself. A
+ * request that changed only the expiration time didn't create a revision, so it reports the key's existing revision, unless the key
+ * has been written again.
  */
 export function revisionUnder(stamp: number, { revision }: LinearizableRecord): number {
   return Math.min(stamp, revision);
@@ -113,7 +114,7 @@ function holds(condition: Condition, { stamp, revision, value }: LinearizableRec
       return value !== undefined;
     case 'revision':
       if (condition.hasValue === true && value === undefined) return false;
-      // Revision 0 means that the key was never written, and a restore does not change that.
+      // Revision 0 requires that the key was never written. Such a key still qualifies after a restore raises the revision floor.
       if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
       // A key without a record has only the revision floor, which may differ between acceptors.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;

@@ -1,6 +1,6 @@
 /**
- * A leader's state for one partition and one ballot. The process discards it when the term ends: when any acceptor, including the
- * local store, promises a higher ballot, or when the partition's acceptors change.
+ * A leader's state for one partition and one ballot. The process discards this state when the term ends. A term ends when any
+ * acceptor (including the local store) promises a higher ballot, or when the partition's acceptors change.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -14,7 +14,7 @@ import { roundOf, stampOf, stampsPerRound } from './stamp.ts';
 export interface LedKey {
   /** The key's newest state, or undefined until it is read. The next write builds on this state even if it is uncommitted. */
   latest: LinearizableRecord | undefined;
-  /** The highest version number known to be committed, or -1. That record includes the effects of all earlier records. */
+  /** The highest version number known to be committed, or -1. Committing a record also commits the key's earlier writes. */
   committed: number;
   /** The most recently sent record, while its write is in flight. */
   writing: LinearizableRecord | undefined;
@@ -29,7 +29,7 @@ export interface LeadershipOptions {
   readonly requestsMax: number;
 }
 
-/** How many version numbers are reserved for requests in progress when the leader stops admitting new requests in this ballot. */
+/** The leader stops admitting requests when its ballot has this many version numbers left, so that running requests can finish. */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];

@@ -26,8 +26,8 @@ export interface LinearizableRecord {
 }
 
 /**
- * Returns the state of a key without a record. `floor` is the highest revision of any tombstone collected in the partition. That
- * tombstone may have been this key's, so the key must never report a lower revision.
+ * Returns the state of a key without a record. `floor` is the partition's revision floor: the highest revision of any tombstone
+ * that was collected there. That tombstone may have belonged to this key, so the key must never report a lower revision.
  */
 export function absentSince(floor: number): LinearizableRecord {
   return {

@@ -6,7 +6,7 @@
 import { quorumOf, type ResponseGroup } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
-/** One group of acceptors, or two during a membership change, when every decision needs a majority of each. */
+/** The acceptors of a partition. There are two groups during a membership change, and a decision then needs a majority of each. */
 export type OwnerGroups = readonly (readonly number[])[];
 
 export function allOwners(groups: OwnerGroups): readonly number[] {
@@ -20,7 +20,8 @@ export function isMajority(groups: OwnerGroups, has: (owner: number) => boolean)
 
 /**
  * Returns true if the acceptors that satisfy `has` intersect every majority, and so have seen every committed write. In an
- * even-sized group, half of the acceptors are enough, so a key can tolerate one more corrupt record than with majority reads.
+ * even-sized group, exactly half of the acceptors are enough. Reads can therefore tolerate one more corrupt record than if they
+ * required a majority.
  */
 export function meetsMajorities(groups: OwnerGroups, has: (owner: number) => boolean): boolean {
   return groups.every((group) => countIn(group, has) > group.length - quorumOf(group.length));
@@ -41,8 +42,8 @@ function isSame(group: readonly number[], other: readonly number[] = []): boolea
 }
 
 /**
- * Returns the quorums that a scan needs. Only voting stores are sure to have seen every committed write, so a node counts toward a
- * quorum only while it runs the store that the cluster map lists. `nodeOf` returns `undefined` for any other store.
+ * Returns the quorums that a scan needs. Only voting stores are guaranteed to have seen every committed write. A node therefore
+ * counts toward a quorum only if its current store is the one in the cluster map. `nodeOf` returns `undefined` for any other store.
  */
 export function scanQuorums(
   groups: OwnerGroups,

@@ -40,7 +40,7 @@ export type OwnerReply =
   | { readonly kind: 'refused'; readonly round: number; readonly leader: Leader | undefined }
   /** See `HeldRecord`. */
   | { readonly kind: 'damaged'; readonly damage: number }
-  /** The addressed store is gone, and a different store responded. */
+  /** The request was addressed to a store that the node no longer has. */
   | { readonly kind: 'other-store' };
 
 /** A request to one store. A promise request applies to the key's whole partition. */

@@ -15,9 +15,13 @@ import { roundMax, roundOf, stampOf, stampsPerRound } from './stamp.ts';
  */
 const originMicros = Date.UTC(2026, 0, 1) * 1_000;
 const microsPerBallot = 60_000_000;
-/** The number of leader changes to allow for when the clock-based bound is too low. */
+/**
+ * The number of ballots to skip past a known revision's ballot, to allow for later elections if the clock-based bound is too low.
+ */
 const ballotMargin = 1_024;
-/** The highest allowed bound. Higher ballots are reserved for elections, so that a wrong clock or a request can't exhaust them. */
+/**
+ * The highest allowed bound. It leaves spare ballots for elections, even if a bad clock or request raises the bound to this limit.
+ */
 const boundMax = Math.floor(roundMax * 0.875);
 const clockBoundMax = Math.floor(roundMax * 0.75);
 
@@ -31,11 +35,13 @@ export function isRevisionFloor(revision: number): boolean {
   return revision % stampsPerRound === 0;
 }
 
-/** Returns a lower bound for ballots that is above the ballots of `revision` and of all revisions likely to have followed it. */
+/**
+ * Returns a lower bound for new ballots. It exceeds the ballot of `revision` and any ballot that is likely to have been used since.
+ */
 export function ballotBound(revision: number, nowMicros: number): number {
   const byClock = Math.min(clockBoundMax, Math.floor((nowMicros - originMicros) / microsPerBallot));
   return Math.min(boundMax, Math.max(byClock, roundOf(revision) + ballotMargin));
 }
 
-/** The highest revision that a restore can advance past. A backup that contains higher revisions can still be restored. */
+/** After a restore, new revisions are guaranteed to exceed old ones only up to this value. Higher ones can still be restored. */
 export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;

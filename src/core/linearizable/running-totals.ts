@@ -26,7 +26,7 @@ export interface TotalChange {
   /** The counter's path. */
   readonly path: Path;
   readonly type: 'runningTotal';
-  /** The client's writer ID: the version number of the update that created its row. 0 registers a new client and adds nothing. */
+  /** The client's writer ID: the version number of the update that created its row. Pass 0 to register without adding anything. */
   readonly writer: number;
   /** The client's sequence number. The stored total is replaced only if this number is higher than the stored one. */
   readonly sequence: number;

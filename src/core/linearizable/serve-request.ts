@@ -67,7 +67,8 @@ export function* serveRequest(
 }
 
 /**
- * Replaces an expired value with a tombstone that has a new revision. The tombstone is replicated only when a client must see it.
+ * Replaces an expired value with a tombstone that has a new revision. The tombstone isn't replicated until a response depends on
+ * it.
  */
 function deleteExpired(
   lead: Leadership,
@@ -133,7 +134,7 @@ function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRule
     latest = decision.record;
     made.set(waiting, latest);
   }
-  // Do this last, so that no request counts as applied if one of them throws.
+  // Mark the requests as applied only at the end, so that none is marked if one of them throws.
   for (const [waiting, its] of made) waiting.made = its;
   key.waiting = key.waiting.filter((waiting) => waiting.made === undefined);
   return latest;

@@ -1,7 +1,7 @@
 /**
- * Ballots (`round`) and version numbers (`stamp`). A process wins a ballot to lead a partition, and gives each record that it
- * writes the ballot's next version number. Version numbers are unique within a partition, and a higher ballot produces only higher
- * numbers.
+ * Ballots (`round`) and version numbers (`stamp`). A process leads a partition by winning a ballot. Each ballot has its own range
+ * of version numbers, and the leader assigns the next one to each record that it writes. Version numbers are unique within a
+ * partition, and a higher ballot has a higher range.
  *
  * Version numbers are stored and sent to peers, so these constants must not change.
  */

@@ -7,7 +7,7 @@ export interface Life {
 const dayMs = 24 * 60 * 60 * 1000;
 /** How long before expiry to warn. This leaves an operator enough time to renew the certificate. */
 const warningMs = 14 * dayMs;
-/** Short-lived certificates are usually renewed automatically at two thirds of their lifetime, so warn only in the last fifth. */
+/** Short-lived certificates are usually renewed with a third of their lifetime left, so warn only when a fifth is left. */
 const warningShare = 1 / 5;
 
 /** Negative after expiry. */

@@ -1,6 +1,7 @@
 /**
  * Finds the most frequent names in bounded memory with Space-Saving (Metwally, Agrawal and El Abbadi, 2005). A new name replaces
- * the rarest one and inherits its count. Counts are never too low, and any name with a share above 1/capacity is present.
+ * the rarest one and inherits its count. Counts are never underestimated, and any name that makes up more than 1/capacity of the
+ * input is tracked.
  */
 
 export interface HeavyHitter {
@@ -49,7 +50,7 @@ export class HeavyHitters {
     for (const [name, { count }] of this.#counts) if (count === this.#least) this.#rarest.push(name);
   }
 
-  /** Returns the most frequent names first. Omits names whose count is mostly inherited. */
+  /** Returns the most frequent names first. Omits a name if most of its count was inherited from an evicted name. */
   top(limit: number): readonly HeavyHitter[] {
     return [...this.#counts]
       .map(([name, { count, error }]) => ({ name, count, error }))
