@@ -47,11 +47,14 @@ interface BusyKey {
 }
 
 /**
- * The maximum number of updates per batch. Other replicas learn request IDs from the record's list of recent updates, so if a batch
- * were larger than that list, a retry through another replica could be applied twice.
+ * The maximum number of updates per batch. A batch must fit in the record's list of recent updates, because other replicas learn
+ * request IDs from that list. Otherwise a retry that reaches another replica could be applied twice.
  */
 const batchSizeMax = updatesMax;
-/** The maximum time by which an update's deadline may exceed the first update's. The whole batch fails at that first deadline. */
+/**
+ * An update can join a batch only if its deadline is at most this much later than the first update's deadline. The whole batch
+ * times out at the first update's deadline.
+ */
 const deadlineSkewMsMax = 500;
 const none: readonly never[] = [];
 
@@ -60,7 +63,7 @@ export class CombinedUpdates {
   readonly #keys = new RenewedMap<string, BusyKey>();
   readonly #storing = new SharedWait<BusyKey>((key) => {
     key.storing--;
-    // Start the next update now. Waiting for all of the key's writes could starve it, because new writes may keep starting.
+    // Start the next update now. It could starve if it waited for all of the key's writes, because new ones may keep starting.
     if (key.waiting.length > 0) this.#beginNext(key);
     else this.#goOn(key);
   });
@@ -101,7 +104,7 @@ export class CombinedUpdates {
         joined = others.filter((update) => update.made !== undefined);
         this.#follow(operation, others, queued);
         if (outcome.kind !== 'written' || made[0] === undefined) return queued;
-        // Return the value as it was before the later updates in the batch.
+        // Return the value that the first update produced, without the effects of the other updates in the batch.
         return { outcome: { ...outcome, record: withState(outcome.record, made[0].state) }, stored };
       },
     };

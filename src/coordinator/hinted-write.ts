@@ -1,7 +1,7 @@
 /**
- * A write at level ANY or with sloppy handoff while none of the key's replicas is up. This node creates the version and stores a
- * hint for every replica. Fallback nodes then each store a hint for a different replica until the consistency level is met (Dynamo,
- * section 4.6). If a fallback node fails, the next one is tried.
+ * Handles a write when none of the key's replicas is up, if the write uses level ANY or sloppy handoff. This node creates the
+ * version and stores a hint for every replica. Fallback nodes then each store a hint for a different replica until the consistency
+ * level is met (Dynamo, section 4.6). If a fallback node fails, the next one is tried.
  */
 
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
@@ -84,7 +84,7 @@ export class HintsOnlyWrite {
 
   #mayBegin(): boolean {
     if (this.#state === 'overdue') return false;
-    // After a process pause, this can run before the deadline timer fires. By then the client may have retried on another node.
+    // After a process pause, the deadline may have passed before its timer fires, and the client may have retried elsewhere.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#timer.cancel();
       this.#onDeadline();
@@ -159,7 +159,7 @@ export class HintsOnlyWrite {
     );
   }
 
-  /** Fails with an unknown outcome, because this node will deliver its own hints regardless. */
+  /** Fails the write. The outcome is unknown, because this node will still deliver the hints that it has stored. */
   #fail(): void {
     this.#state = 'decided';
     this.#timer.cancel();

@@ -68,9 +68,9 @@ export type FoundWrite =
     };
 
 /**
- * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only after every replica has
- * responded or failed, because a write with an unknown outcome may have reached only one replica. In addition, enough replicas must
- * report not having the write to meet the consistency level.
+ * Looks up a write by request ID, and resolves as soon as any replica has it. A `not-seen` result has two requirements. First,
+ * every replica must have responded or failed, because the write may have reached only one of them. Second, the replicas that
+ * responded must be enough to meet the consistency level.
  */
 export function findWrite(
   clients: readonly ReplicaClient[],

@@ -35,8 +35,8 @@ export type LocalRead =
 export interface LocalRecords {
   read(recordKey: Uint8Array): LocalRead;
   /**
-   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is this store's watermark,
-   * as last known to the sender when it stored the hint.
+   * Returns whether a hint may predate a tombstone that this store has garbage-collected. `receiverMark` is the latest watermark
+   * that the sender had seen from this store when the hint was created.
    */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean;
   merge(
@@ -110,7 +110,7 @@ export class LocalReplica implements ReplicaClient {
     }
     const response = this.#inTime(timeoutMs, done);
     const { origin, sync, receiverMark } = options;
-    // The hint was stored for a former replica that this node has replaced, so check it like a hint from a peer.
+    // This hint was meant for a former replica that this node has replaced. Check it in the same way as a hint from a peer.
     if (origin === 'hint' && this.#isOutdated(recordKey, record, receiverMark ?? 0)) {
       response({ kind: 'failed', reason: 'outdated' });
       return;

@@ -24,7 +24,7 @@ export interface ReadReport {
   readonly achieved: Strength;
   readonly asked: number;
   readonly answered: number;
-  /** The number of replicas that already had the result. */
+  /** The number of replicas whose record matched the result without a repair. */
   readonly agreed: number;
   readonly repairStarted: boolean;
   readonly coordinator: NodeId;
@@ -54,7 +54,7 @@ export interface WriteOperation {
 export interface WriteReport {
   readonly achieved: Strength;
   readonly acked: number;
-  /** The number of unreachable replicas whose hints were durable by the time of the response and counted toward the level. */
+  /** The number of unreachable replicas that counted toward the consistency level because a durable hint was stored for them. */
   readonly hinted: number;
   readonly synced: number;
   /** True if the request ID was already known, so nothing new was written. */
@@ -67,7 +67,7 @@ export type WriteResult =
   | {
       readonly kind: 'written';
       readonly dot: Dot;
-      /** The writer's new context. It covers this write and the versions it superseded, but not siblings the writer never read. */
+      /** The writer's new context. It covers this write and the versions that it replaced, but not any unread siblings. */
       readonly context: CausalContext;
       /** The number of versions on the coordinating replica right after the write, or 0 if unknown. */
       readonly versionsHeld: number;
@@ -88,7 +88,7 @@ export interface ReplicaView {
     | { readonly kind: 'unreachable'; readonly why: string };
 }
 
-/** The result of a request ID lookup. A `not-seen` write may have been applied, then superseded and forgotten. */
+/** The result of a request ID lookup. `not-seen` can also mean that the write was applied but has since been overwritten. */
 export type WriteOutcomeResult =
   | { readonly kind: 'applied'; readonly dot: Dot }
   | { readonly kind: 'not-seen' };

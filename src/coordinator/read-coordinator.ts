@@ -30,7 +30,7 @@ export interface ReadCoordinatorDependencies extends CoordinatorParts {
 }
 
 export interface ReadCoordinatorOptions {
-  /** Hedges a read to one more replica once it has taken this many times the usual latency. 0 disables hedging. */
+  /** A read is hedged to one more replica if it takes longer than this multiple of the usual latency. 0 disables hedging. */
   readonly hedgeFactor: number;
   readonly hedgeMsMin: number;
   /** The probability, from 0 to 1, that a read below QUORUM is checked against all replicas afterward. */

@@ -33,15 +33,15 @@ export interface ReadRepairOptions {
 
 export interface RepairOutcome {
   /**
-   * True if enough intact replicas responded to guarantee that no acknowledged version is missing. If the local record is corrupt,
-   * it is then restored from their responses, time permitting.
+   * True if enough intact replicas responded that their records must include every acknowledged version. In that case, a corrupt
+   * local record is restored from those records if there is enough time.
    */
   readonly restorable: boolean;
   /** True if `restorable` is true and none of those replicas has a record. A write can then discard the corrupt record. */
   readonly isLost: boolean;
   /** True if the local record includes every version that a quorum of replicas returned. */
   readonly hasQuorum: boolean;
-  /** An earlier attempt of the retried request, if a replica remembers one. */
+  /** The dot of an earlier attempt of the same request, if any replica remembers one. */
   readonly attempt?: Dot | undefined;
 }
 
@@ -63,7 +63,7 @@ export class ReadRepair {
   constructor(dependencies: ReadRepairDependencies, { repairsMax }: ReadRepairOptions) {
     this.#deps = dependencies;
     this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey }) => {
-      // Throttle by keys only. The size is unknown until the repair finishes, and few repairs run concurrently.
+      // Throttle by key count, not by bytes. A repair's size is unknown until it finishes, and few repairs run concurrently.
       await dependencies.repairThrottle.take(1, 0);
       await this.now(bucket, recordKey, Number.POSITIVE_INFINITY);
     });
@@ -100,8 +100,8 @@ export class ReadRepair {
     const restoreFrom = restoreGroupsOf(owners);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
-    // A replica may acknowledge another write after responding to the first read, and the corrupt replica may have acknowledged
-    // that write too. A record restored from the first responses would lose the write, so read the replicas again.
+    // If a record is corrupt, read the replicas again before restoring it. A new write may have been acknowledged after the first
+    // responses were sent, possibly by the corrupt replica too. A record restored from those responses would lose that write.
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
@@ -115,9 +115,10 @@ export class ReadRepair {
   }
 
   /**
-   * Brings the local record up to date for a write. `isBehind` means that the record is stale rather than corrupt. In that case all
-   * replicas are queried, but this method waits for slow replicas only if the faster ones lack a version that the writer has seen.
-   * Never rejects.
+   * Brings the local record up to date before a write. Never rejects.
+   *
+   * `isBehind` means that the record is stale rather than corrupt. In that case, this method queries all replicas. It waits for the
+   * slow replicas only if the faster ones lack a version that the writer has seen.
    */
   async catchUp(
     { bucket, recordKey, deadlineMs, intent }: WriteOperation,
@@ -143,7 +144,7 @@ export class ReadRepair {
       );
       if (result.kind === 'answer') {
         const clock = result.record?.clock ?? emptyClock;
-        // The only replica that has the first attempt may have responded too late.
+        // The records may lack the earlier attempt, if the only replica that has it responded too late.
         const hasAttempt = attempt === undefined || covers(clock, attempt);
         if (hasAttempt && (context === undefined || clockReaches(clock, withKnownEpochs(context, clock))))
           return { ...nothingLearned, hasQuorum: true, attempt };

@@ -30,7 +30,7 @@ export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
 export interface MergeOptions {
   readonly origin: MergeOrigin;
   readonly sync: boolean;
-  /** For a hint, the watermark of the replica's store as last known to the sender when it stored the hint. */
+  /** For a hint, the latest watermark that the sender had seen from the target replica when the hint was created. */
   readonly receiverMark?: number;
 }
 
@@ -56,7 +56,7 @@ export type MergeResponse =
       readonly kind: 'merged';
       readonly changed: boolean;
       readonly synced: boolean;
-      /** For a read repair, the replica's resulting record. Set only if the replica dropped a write that it knew was superseded. */
+      /** The replica's record after a read repair. Set only if the replica dropped a write that it knew was superseded. */
       readonly withoutReplaced?: Uint8Array;
     }
   | FailedCall;
@@ -115,7 +115,7 @@ export interface ReplicaClient {
 
 /** The interface through which the local replica creates new versions. */
 export interface CoordinatingReplica {
-  /** Returns a number that changes each time the record is found to be corrupt. Other replicas may then restore it. */
+  /** Returns a number that changes whenever the record is found to be corrupt, and so may be replaced by a peer's copy. */
   corruptionOf(recordKey: Uint8Array): number;
   /** Returns `undefined` if `coordinate` can be called now. Otherwise, await the returned promise and call this again. */
   prepare(): Promise<void> | undefined;
@@ -129,7 +129,7 @@ export interface CoordinatingReplica {
       readonly hasAsked: boolean;
       /** True if this replica has merged the records of a quorum. */
       readonly hasQuorum: boolean;
-      /** An earlier attempt of the same request that a replica remembers. */
+      /** The dot of an earlier attempt of the same request, if any replica remembers one. */
       readonly attempt?: Dot | undefined;
       readonly forgetCorrupt: boolean;
     },
@@ -274,8 +274,8 @@ export class PreferenceLists {
   }
 
   /**
-   * Returns the available nodes that follow the replicas in the preference list, excluding this node. It returns up to twice the
-   * number of replicas, because some nodes may be unable to store a hint.
+   * Returns the available nodes that follow the replicas in the preference list, excluding this node. The result has up to twice as
+   * many nodes as there are replicas, because some nodes may be unable to store a hint.
    */
   fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
@@ -291,7 +291,7 @@ export class PreferenceLists {
     return replicas.filter((node) => !this.#deps.health.isUp(node));
   }
 
-  /** Counts the replicas that are up. Writes go to all replicas, so they use this instead of `up`, which also sorts. */
+  /** Counts the replicas that are up. Writes call this instead of `up`, because they don't need the replicas sorted. */
   countUp(replicas: readonly NodeId[]): number {
     let up = 0;
     for (const node of replicas) if (this.#deps.health.isUp(node)) up++;

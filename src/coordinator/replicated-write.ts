@@ -1,9 +1,9 @@
 /**
- * A write on a replica of the key. The local replica creates and stores the version while it is sent to the other replicas. The
- * write succeeds once this node has stored the version and the consistency level is met (`WriteCore`).
+ * A write that runs on a replica of the key. This node creates the version, then stores it and sends it to the other replicas in
+ * parallel. The write succeeds once the version is stored locally and the consistency level is met (`WriteCore`).
  *
  * The write goes to every replica regardless of its level, and replicas that miss it get a hint. If the cluster map changes during
- * the write, the same version is resent to the new replicas and the count starts over.
+ * the write, the same version is resent to the new replicas, and acknowledgments are counted again from zero.
  */
 
 import { siblingsIncluding } from '../core/causality/record.ts';
@@ -103,7 +103,7 @@ const storeAgainTries = 4;
 /** The minimum timeout for the other replicas to store a record, even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
 
-/** Failures that a hint can fix. A replica that has a corrupt record or rejected the write accepts only repairs. */
+/** Failures that a hint can fix. If a replica has a corrupt record or rejected the write, it needs a repair instead. */
 export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailureReason>([
   'not-sent',
   'lost',
@@ -129,7 +129,7 @@ export class ReplicatedWrite {
   #made: MadeVersion | undefined;
   /** Set once the version has been sent to the other replicas. */
   #sent: SentVersion | undefined;
-  /** The result of `corruptionOf` when the version was stored locally. */
+  /** The value that `corruptionOf` returned at the time the version was stored locally. */
   #corruption = 0;
   /** True if a replica reported a corrupt record before the version was stored locally. */
   #isCorruptEarly = false;
@@ -166,7 +166,7 @@ export class ReplicatedWrite {
     }
     // Nothing is awaited from here until the version is queued, so the deadline and map checks below stay valid.
     if (this.#state === 'overdue') return;
-    // After a process pause, this can run before the deadline timer fires. By then the client may have retried on another node.
+    // After a process pause, the deadline may have passed before its timer fires, and the client may have retried elsewhere.
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#deps.deadlines.delete(this);
       this.onDeadline();
@@ -207,16 +207,16 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Catches up with the other replicas and tries again. A corrupt record is replaced with theirs, so data that only this replica
-   * had is lost and its epochs are never reused. If too few respond, the record stays corrupt, because they might lack writes that
-   * this replica acknowledged. The write starts from an empty record only if none of them has a record.
+   * Catches up with the other replicas and retries the write. A corrupt local record is replaced with their records, so data that
+   * only this replica had is lost. The old record's epochs are never reused. If too few replicas respond, the record stays corrupt,
+   * because their records might lack acknowledged writes. The write starts from an empty record only if none of them has a record.
    */
   async #catchUp(isBehind: boolean): Promise<void> {
     this.#state = 'waiting';
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
-  /** Rejects with the client's error, but only after the state that caused the error is on disk. */
+  /** Rejects with the error for the client, but waits until the state that caused the error is on disk. */
   async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
@@ -225,7 +225,7 @@ export class ReplicatedWrite {
     throw new OperationError(failureOfWrite(outcome, this.#operation.bucket));
   }
 
-  /** Called when the local disk has stored the version or has failed. */
+  /** Called when the local disk write succeeds or fails. */
   diskResponded(error: unknown): void {
     try {
       if (error !== undefined) this.#fail(error);
@@ -261,7 +261,7 @@ export class ReplicatedWrite {
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     this.#sent = { core, timeoutMs };
-    // If this node is no longer a replica, it will discard its fsynced copy, so the current replicas must fsync theirs.
+    // If this node is no longer a replica, its own fsynced copy will be discarded, so the current replicas must fsync instead.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));
     const merge = { origin: 'write', sync } as const;
     for (const node of replicas) {
@@ -342,7 +342,7 @@ export class ReplicatedWrite {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // For a retried request, the version is sent only at this point, because the original attempt may not have been on disk yet.
+    // For a retried request, the version hasn't been sent yet, because the original attempt had to reach the disk first.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
@@ -394,8 +394,8 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Handles a local record that was found corrupt after this node stored the write but before the other replicas had it. The
-   * restored record may lack the write, although this node counts as having stored it. Rejects if storing it again fails.
+   * Stores the write again if the local record was found to be corrupt before the other replicas had the write. This is necessary
+   * because this node has already counted its own copy, but the restored record may lack the write. Rejects on failure.
    */
   async #storeAgain(bytes: Uint8Array): Promise<void> {
     const { replica, repairs, clientOf, self, env } = this.#deps;

@@ -1,7 +1,7 @@
 /**
- * Coalesces reads of a hot key. The first few reads go to the replicas. Later ones wait until one of those completes, and then
- * share a single read. That read starts after all its readers have arrived, so each reader sees every write that was acknowledged
- * before its request.
+ * Coalesces reads of a hot key. The first few reads go straight to the replicas. Further readers wait until one of those reads
+ * completes, and then share a single new read. The shared read starts after all of its readers have arrived, so each reader sees
+ * every write that was acknowledged before the reader's request.
  */
 
 import { areSameStrengths } from '../core/coordinator/consistency-level.ts';

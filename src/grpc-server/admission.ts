@@ -13,13 +13,13 @@ export interface AdmissionOptions {
   readonly bytesInFlightMax: number;
 }
 
-/** The size of the upload budget, as a fraction of `bytesInFlightMax`. It comes on top of that limit. */
+/** The size of the upload budget, as a fraction of `bytesInFlightMax`. Uploads don't count toward `bytesInFlightMax`. */
 const uploadShare = 1 / 4;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
 
 export class Admission {
-  /** The budget for data that high-latency clients send before the node reads it. */
+  /** Limits the extra request data that high-latency clients may send before the node has read it. */
   readonly uploads: UploadBudget;
   readonly #env: Env;
   readonly #options: AdmissionOptions;
@@ -53,8 +53,8 @@ export class Admission {
   enter(bytes: number): boolean {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     const tooMuch = this.#bytes > 0 && this.#bytes + bytes > bytesInFlightMax;
-    // Injecting a rejection is safe because no work has started. At least one other request must be in flight, because the waiting
-    // pipelines are resumed only when a request completes.
+    // Injecting a rejection is safe because no work has started. It is injected only while another request is in flight, because a
+    // paused pipeline resumes only when some request completes.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
     if (tooMuch || rarely || this.#requests >= requestsInFlightMax) {
       this.#full();
@@ -78,8 +78,8 @@ export class Admission {
   }
 
   /**
-   * The moving average of recent read response sizes. A read reserves this many extra bytes on admission, because its response
-   * can't be prevented from using memory once the read has started.
+   * The moving average of recent read response sizes. A read reserves this many extra bytes when it is admitted, because once it
+   * has started, it is too late to limit the memory that its response uses.
    */
   get expectedResponseBytes(): number {
     // Round up, or floating-point error would accumulate and the node would never count as idle again.

@@ -90,8 +90,8 @@ export class CallFailures {
   }
 
   /**
-   * Returns the status of a call that timed out in the queue. An overloaded node sends far more rejections than responses, so their
-   * cost reduces its throughput. Rejections with the same retry delay therefore share one object, which is encoded once
+   * Returns the status of a call that timed out in the queue. An overloaded node sends far more rejections than responses, so
+   * rejections must be cheap. Those with the same retry delay therefore share one status object, which is encoded only once
    * (`UnaryCall.fail`).
    */
   rejectLate(method: Method, call: IncomingCall, request: Buffer): StatusObject {

@@ -23,14 +23,15 @@ export interface QueuedCall {
   rejectLate?(): void;
 }
 
-/** The maximum number of calls started per tick. Their reads finish within the tick, so the limits are checked once per batch. */
+/** The maximum number of calls started per tick. Their reads finish in the same tick, so admission limits apply per batch. */
 const callsPerTick = 32;
 /**
- * The maximum number of calls rejected per tick for having waited too long or almost too long. The queue must shed calls as fast as
- * they arrive. With a lower limit, every tick would be spent on rejections and no call would be served.
+ * The maximum number of calls rejected per tick because they have reached or nearly reached the queuing time limit. The queue must
+ * shed calls as fast as they arrive. If this number were lower, every tick would be spent on rejections and no call would be
+ * served.
  */
 const rejectionsPerTick = 1_024;
-/** If the queue was empty within this interval, its backlog is attributed to a burst or a GC pause rather than to overload. */
+/** If the queue was empty at any point in this many milliseconds, a backlog counts as a burst or a GC pause, not overload. */
 const burstMs = 100;
 /** Limits the expected total response size of the calls started in one tick. At least `callsPerTickMin` calls start. */
 const bytesPerTick = 32 * 1024 * 1024;

@@ -67,7 +67,8 @@ export class CallRules {
   }
 
   /**
-   * Returns the call's deadline in monotonic milliseconds. A long-lived stream (`isEndless`) has one only if its client set one.
+   * Returns the call's deadline in monotonic milliseconds. A long-lived stream (`isEndless`) has no deadline unless its client set
+   * one.
    */
   giveUpMs(call: IncomingCall, arrivedMs: number, isEndless: boolean): number {
     const deadline = call.deadlineEpochMs();

@@ -7,7 +7,7 @@ import { callerAt } from '../tls/connection-caller.ts';
 import type { IncomingCall } from './incoming-call.ts';
 
 export interface CallerAccess {
-  /** Resolves when `rightsOf` can identify the sender of this header. Returns undefined if it already can. */
+  /** Verifies the header so that `rightsOf` can identify the caller. Returns undefined if there is nothing to wait for. */
   verify(authorization: string | undefined): Promise<void> | undefined;
   rightsOf(shown: PresentedCredentials): CallerRights;
 }

@@ -8,7 +8,10 @@ export interface DeadlineOptions {
   readonly requestMs: number;
   /** The cap on client deadlines. */
   readonly requestMsMax: number;
-  /** The minimum time reserved for delivering the response. The margin grows to 5% of a long timeout, and is capped at 50%. */
+  /**
+   * The minimum time reserved for delivering the response. The actual margin is this value or 5% of the timeout, whichever is
+   * greater, but never more than half of the timeout.
+   */
   readonly deadlineMarginMs: number;
 }
 

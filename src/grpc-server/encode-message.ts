@@ -11,7 +11,7 @@ const keptBytesMax = 256 * 1024;
 
 let kept: BinaryWriter | undefined;
 
-/** A message type that accepts a writer. All generated types do, but third-party ones may not, so `MessageType` omits this. */
+/** A message type whose `encode` accepts a writer. Generated types do, but `MessageType` must also fit third-party types. */
 interface WritingType<T> {
   encode(message: T, writer: BinaryWriter): { finish(): Uint8Array };
 }
@@ -25,7 +25,7 @@ export function encodeMessage<T>(type: MessageType<T>, message: T): Uint8Array {
   return written.finish();
 }
 
-/** Borrows the writer until `finish`. If encoding throws, the writer is dropped, because it still holds partial output. */
+/** Borrows the shared writer until `finish` is called. If encoding throws, the writer holds partial output and isn't reused. */
 export function takeWriter(): BinaryWriter {
   const writer = kept ?? new BinaryWriter();
   kept = undefined;

@@ -42,7 +42,7 @@ const noBytes: Buffer = Buffer.alloc(0);
 export abstract class PlainCall {
   request: Buffer = noBytes;
   readonly #messageBytesMax: number;
-  /** The request so far, in the first `#receivedBytes` bytes. Most requests arrive in one chunk, which isn't copied. */
+  /** The first `#receivedBytes` bytes hold the request so far. A request that arrives in one chunk, as most do, isn't copied. */
   #received: Buffer = noBytes;
   #receivedBytes = 0;
   #onOver: (() => void) | undefined;

@@ -17,7 +17,7 @@ export interface Method {
   readonly responseType: MessageType<any>;
 }
 
-/** The request size limit for always-on services. Their requests bypass admission control and contain at most a name. */
+/** The request size limit for always-on services, which bypass admission control. Their requests contain at most a name. */
 const alwaysOnBytesMax = 4096;
 
 export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure {
@@ -46,8 +46,8 @@ let lastResponse: unknown;
 let lastEncoded: Buffer | undefined;
 
 /**
- * Encodes a response. The last result is cached, because readers of a hot key often share a response, so callers must not modify
- * the response or its bytes afterward.
+ * Encodes a response. The last result is cached, because readers of a hot key often share a response. Callers must therefore not
+ * modify the response or the returned bytes afterward.
  */
 export function encodeResponse(method: Method, response: unknown): Buffer {
   if (response === lastResponse && lastEncoded !== undefined) return lastEncoded;

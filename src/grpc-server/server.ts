@@ -66,8 +66,8 @@ export interface ClientServer {
 /** The time limit for a new connection to send its first byte. */
 const silentMsMax = 10_000;
 /**
- * The maximum age of a rejected connection. The client must get a GOAWAY before the gate closes the connection, or an in-flight
- * write would have an unknown outcome.
+ * How long a rejected connection stays open before it gets a GOAWAY. The GOAWAY must arrive before `gate` closes the connection, or
+ * an in-flight write would have an unknown outcome.
  */
 const rejectedAgeMs = 2_000;
 /** The grace period for in-flight responses before connections are closed. */

@@ -54,7 +54,7 @@ export interface Call {
 export interface StreamingCall<Response> extends Call {
   /** Sends a response. Under backpressure, returns a promise that resolves when the next response may be sent. */
   send(response: Response): Promise<void> | undefined;
-  /** Returns true if another response fits, in addition to the unread responses and the `pending` ones still being produced. */
+  /** Returns true if there is room to buffer one more response, counting unread responses and `pending` unfinished ones. */
   hasRoomFor(pending: number): boolean;
   /** Calls back once when the client disconnects, its deadline passes, or the node ends a watch. */
   onCancel(cancelled: () => void): void;

@@ -42,16 +42,16 @@ export class StatusError extends Error {
 
 export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
   const own = ownStatusOf(failure, attempt);
-  // Every node rejects a malformed message, so the earlier attempts were rejected too.
+  // Every node rejects a malformed message, so any earlier attempts of this request must have been rejected too.
   const isUnreadable = failure.kind === 'invalid' && failure.field === 'message';
   return withUnknownOutcome(own, isUnreadable ? { ...attempt, isRetry: false } : attempt);
 }
 
 /**
  * Changes a NOT_APPLIED outcome to UNKNOWN for an automatic retry, because a gRPC library reports only the last attempt to its
- * caller. An earlier attempt may have reached a node that was not draining or full, or that is configured differently. It may even
- * have written the version that this attempt conflicts with (KEY_EXISTS, CONFLICT). A replica that hasn't seen the request ID
- * proves nothing, because the write may still be in flight.
+ * caller. An earlier attempt may have succeeded on a node that was not draining, was not overloaded, or has different settings.
+ * That attempt may even have written the version that this attempt conflicts with (KEY_EXISTS, CONFLICT). Checking a replica for
+ * the request ID can't rule this out, because the earlier attempt may still be in flight.
  *
  * A failure that ends a stream also becomes UNKNOWN, because other operations on the stream may have been applied.
  */
@@ -172,8 +172,8 @@ export const neverRetry = '-1';
 const errorDetailType = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
 /**
- * Returns the grpc-js status of a failed call. `isRepeatable` is false for a write without a request ID, whose automatic retry the
- * server would reject.
+ * Returns the grpc-js status of a failed call. `isRepeatable` is false for a write without a request ID, because the server would
+ * reject an automatic retry of that write.
  */
 export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObject {
   const metadata = new Metadata();
@@ -195,8 +195,8 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
 /** Returns undefined to leave the retry delay to the library. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
   if (!safeToRetry || finalReasons.has(reason)) return neverRetry;
-  // This attempt may conflict with the result of an earlier attempt. A retry can then succeed, because a replica that has seen the
-  // request ID returns the original response.
+  // If the outcome is unknown, the conflict may be with an earlier attempt of the same write. A retry can then succeed, because a
+  // replica that has seen the request ID returns the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
   if (keyReasons.has(reason) && !inDoubt) return neverRetry;
   if (retryAfter === undefined) return undefined;

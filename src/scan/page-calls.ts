@@ -70,7 +70,7 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
         if (!(error instanceof PageExpiredError)) throw error;
         return replicaError(ReplicaError_Kind.KIND_EXPIRED, error.message);
       }
-      // Under a newer map this node may have dropped the partitions before it read them.
+      // If the cluster map has changed, this node may have dropped the partitions before the read.
       if (placedBy !== layout.serving)
         throw new WrongLayoutError('the cluster map changed while the page request was queued');
       const [first, ...rest] = read.map((page) => messageOf(page, reverse)) as [ScannedPartition];
@@ -108,7 +108,7 @@ export class OwnPages implements PagesClient {
     if (placedBy !== this.#layout.serving) return failed('wrong-layout');
     try {
       const pages = await this.#pages.read(request);
-      // Under a newer map this node may have dropped the partitions before it read them.
+      // If the cluster map has changed, this node may have dropped the partitions before the read.
       return placedBy === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
     } catch (error) {
       if (error instanceof EngineError) return failed('storage-failed');

@@ -53,7 +53,7 @@ export interface FailedPage {
   readonly isUnsupported?: boolean;
 }
 
-/** Reads pages from a replica. `placedBy` is the version of the cluster map that assigns the partition to it. */
+/** Reads pages from a replica. `placedBy` is the version of the cluster map that the caller used to choose the replica. */
 export interface PageClient {
   read(request: PageRequest, placedBy: number): Promise<PageResponse>;
 }
@@ -85,7 +85,7 @@ export const pageBytesMax: number = 256 * 1024;
 /** A response also ends once this many records have been read from the disk, including tombstones that were skipped. */
 const readRecordsMax = 4_096;
 const readBytesMax = 4 * 2 ** 20;
-/** The limit on concurrent requests, including throttled ones. A higher limit would only delay clients and use more memory. */
+/** The limit on concurrent page requests, including throttled ones. Raising it would only add latency and use more memory. */
 const readsMax = 4;
 
 /** Returns a partition's Merkle root, or `undefined` while the tree may not match the disk. */

@@ -69,7 +69,7 @@ export interface ScannedPart<Read> {
 /** The maximum number of attempts to read a part when replicas fail. */
 const attemptsMax = 8;
 const pauseMs = 100;
-/** How long to wait for a new map. This is longer than a map takes to reach all nodes. */
+/** How long to wait for a new cluster map. A new map normally reaches all nodes in less time than this. */
 const newMapMs = 10_000;
 /** The approximate memory overhead of a key, excluding its bytes and its record. */
 const keyBytes = 200;
@@ -150,7 +150,7 @@ export class PartitionScan<Read> {
       const isEqual = first.hash !== undefined && others.every(({ hash }) => hash === first.hash);
       if (isEqual || others.length === 0) return await this.#settle(range, first, []);
       this.#differs = true;
-      // List only as far as the first replica's page reached.
+      // Limit the listing to the keys that the first replica's page covered.
       if (first.through !== undefined) listed = rangeThrough(range, first.through);
     }
     const pages = await this.#ask(owners, replicas, (at) => ({
@@ -225,7 +225,8 @@ export class PartitionScan<Read> {
   }
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
-    // Either node may have the newer map. Limit the wait, because the peer may have reverted to its old map.
+    // Either this node or the peer may have the newer map. The wait has a timeout, because the peer may have reverted to its old
+    // map.
     await Promise.race([
       this.#deps.layout.reached(layoutVersion + 1),
       sleep(this.#deps.env.timers, newMapMs),

@@ -41,10 +41,10 @@ export const scanStart: ScanPosition = { partition: partitionId(0), after: undef
 /** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
 const aheadMax = 128;
-/** The read-ahead doubles after each partition with at most this many keys. */
+/** If a partition has at most this many keys, the number of partitions to read ahead doubles. */
 const fewKeys = 128;
 
-/** The page size for listing key groups. It is large enough to span many small groups, but wastes little on a large group. */
+/** The page size for listing key groups. One page can span many small groups, without reading far into a large one. */
 const groupRecordsMax = 128;
 
 /** The limit on buffered read-ahead, which stays in memory even if the client stops reading. A single part may exceed the limit. */
@@ -95,8 +95,8 @@ interface HeldBytes {
 }
 
 /**
- * Scans a range. Rejects with OperationError, or with an error from `read`. Earlier results stay valid, and a new scan can resume
- * from the last `next` on any node.
+ * Scans a range. Rejects with OperationError, or with an error from `read`. After a failure, the batches already yielded remain
+ * valid, and any node can resume the scan from the `next` position of the last batch.
  */
 export async function* scanRange<Read>(
   dependencies: PartitionScanDependencies,

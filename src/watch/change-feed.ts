@@ -57,9 +57,9 @@ export interface ChangeFeedDependencies {
   readonly storing: (recordKey: Uint8Array) => Promise<void> | undefined;
   /** Resolves when all previously queued writes have been written, though not necessarily fsynced. Rejects with EngineError. */
   readonly written: () => Promise<void>;
-  /** Returns a greater number each time, even after a restart. */
+  /** Returns the name for a new log. Each name is greater than all previous names, even across restarts. */
   readonly nextName: () => number;
-  /** Called when the log starts or stops. It is initially stopped. While it runs, every change must be reported to `changed`. */
+  /** Called when the log starts or stops. The log is initially stopped. While it runs, report every change to `changed`. */
   readonly onKept: (isKept: boolean) => void;
 }
 
@@ -105,7 +105,7 @@ export class ChangeFeed implements BackgroundService {
   readonly #waits = new ChangeWaits(nameOf);
   readonly #compared = new Map<OwnerClass, ComparedReplicas>();
   #log: ChangeLog | undefined;
-  /** All changes up to this position are on the disk. Undefined while changes from before the log started may still be queued. */
+  /** All changes up to this position are on disk. Undefined while writes that predate the log may still be queued. */
   #writtenTo: number | undefined;
   #askedAtMs = 0;
   #timer: Timer | undefined;
@@ -137,7 +137,7 @@ export class ChangeFeed implements BackgroundService {
     return this.#log;
   }
 
-  /** Appends a marker for the start of a watch, so that only anti-entropy exchanges that begin later count for that watch. */
+  /** Marks the start of a watch in the log. The watch relies only on anti-entropy exchanges that begin after this marker. */
   mark(): LogPlaceHere | undefined {
     const log = this.begin();
     return log && { log: log.name, position: log.append(noPartition, noKey) };
@@ -164,7 +164,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Records a successful exchange. A reader at the current end of the log has seen all that the peer held when the exchange began.
+   * Records a successful anti-entropy exchange. Once a reader reaches the current end of the log, it has seen all the data that the
+   * peer held when the exchange began.
    */
   comparedWith({ peer: node, replication: ownerClass, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
@@ -179,7 +180,7 @@ export class ChangeFeed implements BackgroundService {
     return { log: this.#log.name, position: this.#writtenTo };
   }
 
-  /** Returns the positions at which a reader at this position could continue on other replicas. */
+  /** Returns the positions in other replicas' logs that a reader at `position` could fail over to. */
   others({ ownerClass, others }: FollowedShare, position: number): readonly LogPlace[] {
     return this.#compared.get(ownerClass)?.placesAt(others, position) ?? [];
   }
@@ -194,8 +195,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Returns a time, in Unix microseconds, such that a reader at this position has seen all the data that the replicas of its
-   * partitions held at that time. Returns 0 if unknown, for example during a membership change.
+   * Returns a time in Unix microseconds. A reader at `position` has seen all the data that the replicas of the reader's partitions
+   * held at that time. Returns 0 if no such time is known, for example during a membership change.
    */
   knownUntil({ ownerClass, others }: FollowedShare, position: number): number {
     if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.env.clock.wallMicros() : 0;
@@ -229,7 +230,7 @@ export class ChangeFeed implements BackgroundService {
       const found = findChanges(log, position, query, keysMax);
       if (found.places.size > 0) {
         const read = await this.#told(log, found);
-        // Under a newer map this node may have dropped the requested records.
+        // If the cluster map has changed, this node may have dropped the requested records.
         return layout.version === version ? read : { position, end: log.end, entries: [] };
       }
       position = found.position;
@@ -244,9 +245,9 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Reads the changed records after they reach the disk, because local reads see only written data. Resolves with `undefined` if a
-   * tombstone has been collected. Without the tombstone's context, a client couldn't tell that the deletion is newer than the value
-   * it holds.
+   * Reads the changed records. It first waits for them to reach the disk, because local reads don't see queued writes. Resolves
+   * with `undefined` if a tombstone has been collected. Without the tombstone's context, a client couldn't tell that the deletion
+   * is newer than the client's copy of the value.
    */
   async #told(log: ChangeLog, { places, position }: ChangesFound): Promise<FoundChanges | undefined> {
     const { shown, storing } = this.#deps;

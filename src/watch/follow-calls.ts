@@ -139,8 +139,8 @@ interface RecordPage extends ListPosition {
 }
 
 /**
- * The maximum number of partitions per page. Even if all partitions are empty, the follower then calls often enough to keep the
- * log alive.
+ * The maximum number of partitions per page. This limit makes the follower call often enough to keep the log alive, even if all
+ * partitions are empty.
  */
 const partitionsPerPage = 256;
 

@@ -18,7 +18,7 @@ export interface FollowedPlan {
   readonly sum: number;
   /** The map version. */
   readonly version: number;
-  /** Maps each of the other replicas to the `list` indexes of the followed replicas that share a partition with it. */
+  /** For each other replica, lists the followed replicas that share a partition with it, as indexes into `list`. */
   readonly sharing: ReadonlyMap<NodeId, readonly number[]>;
 }
 
@@ -80,7 +80,7 @@ export class FollowedPlans {
   /** Resumes from a point, replacing replicas that can no longer be followed. Returns `undefined` if a gap is unavoidable. */
   goOn(point: ResumePoint, canResume: (place: LogPlace) => boolean): MovedPlan | undefined {
     if (point.places.length === 0 || this.#wasDeletedAfter(point.map)) return undefined;
-    // Under a different map, the point's positions may refer to different partitions.
+    // If the cluster map has changed, the positions in `point` may now apply to different partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
     const watched = { partitions: this.#partitions, replicasOf: this.#replicasOf, self: this.#deps.self };
@@ -97,7 +97,7 @@ export class FollowedPlans {
     return now?.places.every((place, at) => place === plan.places[at]) === true ? now : undefined;
   }
 
-  /** Returns true if the bucket was deleted after this map version. That causes a gap, because the logs omit the dropped keys. */
+  /** Returns true if the bucket was deleted after this map version. Dropping its keys isn't logged, so the watch has a gap. */
   #wasDeletedAfter(mapNumber: number): boolean {
     return this.#deps.layout.deletedBy(this.bucket) > mapNumber;
   }

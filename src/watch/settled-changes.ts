@@ -1,11 +1,12 @@
 /**
- * Syncs this replica with its peers before a watching client reads or receives the existing keys. When a watch starts, a write may
- * have reached only this replica. A QUORUM read could miss that write, and the watch would never report it. To prevent this, the
- * node runs anti-entropy with enough peers that every QUORUM read reaches a replica that has all of this node's data. Afterward,
- * this replica also has every previously acknowledged write.
+ * Syncs this replica with its peers before a watching client reads or receives the existing keys. A write from before the watch
+ * started may have reached only this replica. A QUORUM read could miss that write, and the watch would never report it.
  *
- * An unrepairable key delays a watch only briefly. Its partition is then skipped, and the node logs that the watch may miss earlier
- * writes to that partition.
+ * To prevent this, the node runs anti-entropy with enough peers that every QUORUM read includes a replica with all of this node's
+ * data. The same exchanges also give this replica every previously acknowledged write.
+ *
+ * An unrepairable key delays a watch only briefly. The key's partition is then skipped, and the node logs that the watch may miss
+ * earlier writes to that partition.
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
@@ -46,7 +47,7 @@ export interface EqualReplicas {
 }
 
 const retryMs = 250;
-/** A corrupt record is usually repaired within this time, because the repair queries all of its replicas. */
+/** How long to wait for an unrepairable key. A corrupt record is usually restored from other replicas within this time. */
 const repairMs = 10_000;
 
 /** The result of an incomplete exchange. A watch can't use it to fail over to the peer or to advance `knownUntil`. */
@@ -64,8 +65,9 @@ export class SettledChanges {
   }
 
   /**
-   * Returns true once enough peers hold this replica's data. Tries until `untilMs` (monotonic). Gives up early if the log is gone,
-   * or if the cluster map changes, because the bucket may then have different replicas. Rejects with EngineError.
+   * Returns true once enough peers hold this replica's data. Keeps trying until `untilMs` (monotonic). Gives up early if the log is
+   * gone. It also gives up if the cluster map changes, because the bucket may then have different replicas. Rejects with
+   * EngineError.
    */
   async settle(query: ChangesQuery, untilMs: number): Promise<boolean> {
     const { env, feed, layout } = this.#deps;
@@ -73,7 +75,7 @@ export class SettledChanges {
     const { version } = layout;
     const { keys, share, position } = query;
     for (;;) {
-      // The log doesn't have to cover the position, because the watch may have read past it.
+      // Check only that the log still exists. The watch may have read past `position`, so that entry may have been evicted.
       if (feed.logNamed(query.log) === undefined || layout.version !== version) return false;
       if (keys.kind === 'key') {
         if (await this.#settleKey(keys.recordKey, share)) return true;
@@ -153,7 +155,7 @@ export class SettledChanges {
     if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);
   }
 
-  /** Runs an exchange. Its result is ignored if it ran under another map, because the nodes may share different partitions. */
+  /** Runs an exchange. Ignores the result if the cluster map has changed, because the nodes may now share different partitions. */
   async #compare(
     node: NodeId,
     ownerClass: OwnerClass,

@@ -1,9 +1,9 @@
 /**
- * One phase of a watch, during which it follows a fixed set of replicas and sends the changes in their logs to the client.
+ * One phase of a watch, in which the watch follows a fixed set of replicas and sends the changes in their logs to the client.
  *
- * Each replica first syncs with its peers (settled-changes.ts). Only after that is the client guaranteed to receive, or be able to
- * read, all existing data. Changes are sent right away, unless the client requested the existing keys. In that case the replica
- * lists its records first.
+ * Each replica starts by syncing with its peers (settled-changes.ts). Until that sync finishes, the client isn't guaranteed to
+ * receive, or be able to read, all existing data. Changes are normally sent without waiting for the sync. If the client requested
+ * the existing keys, however, the replica lists its records first.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -48,16 +48,19 @@ interface FollowedReplica extends FollowedPlace {
 /** The client gets a heartbeat if nothing has been sent for this long. */
 const silentMsMax = 10_000;
 const lookMs = 1_000;
-/** How often to ask the other replicas to keep their logs, which they drop when idle. */
+/** How often to ask the other replicas to keep their change logs. A replica drops its log if no watch is using it. */
 const keepEveryMs = 60_000;
 /** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
 const waitMs = 5_000;
-/** The long-poll timeout after a replica's first response. It then grows until it reaches `waitMs`. */
+/** The long-poll timeout for the second request to a replica. Later timeouts grow until they reach `waitMs`. */
 const waitMsFirst = 250;
 /** A replica that is unreachable for this long is replaced. */
 const unreachableMsMax = 1_000;
 const retryMs = 50;
-/** A listing pauses to send changes once this many are pending. Even the smallest log holds 1,000 changes with the longest keys. */
+/**
+ * While existing keys are being listed, the listing pauses to send changes once this many are pending. This is well below the
+ * capacity of the smallest log, which holds 1,000 changes even with keys of the maximum length.
+ */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
 
@@ -136,7 +139,7 @@ export class WatchRound {
     if (this.#isOver) return await this.#over.promise;
     await this.#tell(() => this.#message({ isGap }));
     this.#hasBegun = true;
-    // The client may have disconnected after this message.
+    // The client may have disconnected while the first message was being sent.
     if (this.#isOver) return await this.#over.promise;
     this.#signs = this.#deps.env.timers.every(lookMs, () => this.#look());
     this.#look();
@@ -196,7 +199,7 @@ export class WatchRound {
     while (replica.position < end && (await this.#readOn(replica, 0)));
   }
 
-  /** Waits until the replica has synced with its peers. `isAlone` means that no other task sends its changes, so this one must. */
+  /** Waits until the replica has synced with its peers. If `isAlone` is true, also sends the replica's changes while waiting. */
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const start = { ...replica };
     while (!this.#isOver) {

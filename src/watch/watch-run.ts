@@ -24,7 +24,7 @@ export async function runWatch(
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
-  /** For each node, the position up to which its log is known to be lost. */
+  /** For each node, the latest position that its log is known to no longer cover. */
   const lost = new Map<NodeId, LogPlace>();
   const canFollow = (node: NodeId): boolean => dependencies.isUp(node) && !unable.has(node);
   const canResume = (place: LogPlace): boolean => {
@@ -53,7 +53,7 @@ export async function runWatch(
     } finally {
       round.end({});
     }
-    // Wait until the last message is delivered, because the next `WatchRound` sends the client a token that points past it.
+    // Wait until the last message is delivered, because the first token of the next `WatchRound` resumes after that message.
     await Promise.race([round.told, gone]);
     if (round.hasBegun) {
       isGap = false;

@@ -15,7 +15,7 @@ export interface WatchMessage {
   readonly isGap: boolean;
   /** See `WatchResponse.synced`. */
   readonly isSynced: boolean;
-  /** The client has been sent everything that any replica held at this time (Unix microseconds). 0 if unknown. */
+  /** A time in Unix microseconds, or 0 if unknown. The client has been sent everything that any replica held at that time. */
   readonly knownUntil: number;
   readonly point: ResumePoint;
 }

@@ -2,7 +2,7 @@ import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Rejection } from '../../reconfiguration/admin/administration.ts';
 import { EngineError } from '../../storage/engine.ts';
 
-/** Awaits a cluster map change and throws if it was rejected. If the local disk fails, the change may still happen. */
+/** Awaits a cluster map change and throws if it was rejected. If the local disk fails, the change's outcome is unknown. */
 export async function accepted<Response extends { readonly kind: string }>(
   responding: Promise<Response | Rejection>,
 ): Promise<Response> {

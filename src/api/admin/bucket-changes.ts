@@ -15,7 +15,7 @@ type Settings = Readonly<Record<string, string>>;
 /** Settings that cannot change after a bucket is created. */
 const fixed = ['name', 'conflict_policy'];
 
-/** The node's size limits. Buckets are checked against them because a higher replication factor allows larger records. */
+/** The node's size limits. They constrain bucket settings, because a higher replication factor allows larger records. */
 export interface CarriedBytes {
   readonly frameBytesMax: number;
   readonly recordBytesMax: number;
@@ -29,7 +29,7 @@ export function newBucket(map: ClusterMap, name: string, settings: Settings, car
   return checkedBucket(map, { name, ...readSettings(settings) }, carried);
 }
 
-/** Returns only the settings in the request, so that this update can't undo a concurrent update. Throws OperationError. */
+/** Returns only the settings named in the request, so that concurrent changes to other settings survive. Throws OperationError. */
 export function newSettings(
   map: ClusterMap,
   bucket: Bucket,

@@ -31,7 +31,7 @@ export function bucketService(buckets: ReadonlyMap<string, Bucket>): Service {
         if (pageSize > pageSizeMax) {
           throw invalid('page_size', `must be at most ${grouped(pageSizeMax)}, got ${grouped(pageSize)}`);
         }
-        // The token is the last name on the previous page, so paging stays correct if the buckets change between requests.
+        // The token is the last bucket name on the previous page, so paging stays correct if buckets are created or deleted.
         if (pageToken !== '') checkBucketName(pageToken, 'page_token');
         const isShown = (bucket: string): boolean =>
           (pageToken === '' || bucket > pageToken) &&

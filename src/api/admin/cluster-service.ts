@@ -255,7 +255,7 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
   const step = map.change === undefined ? WireStep.CHANGE_STEP_UNSPECIFIED : steps[map.change.step];
   const buckets = [...changedCopies(map)];
   if (change === undefined) {
-    // This node has just started, so the cluster map is its only information about the change.
+    // This node has just started, so all it knows about the membership change comes from the cluster map.
     if (map.change === undefined) return undefined;
     const state = ClusterChange_State.STATE_RUNNING;
     return { state, step, mapNumber: map.number, duration: undefined, buckets };

@@ -17,7 +17,7 @@ export interface SampledStore {
   partitions(bucket: Bucket | undefined): readonly PartitionId[];
   /** Iterates over a partition's records in key order. Rejects with EngineError. */
   entries(partition: PartitionId): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
-  /** Returns the record's bucket, or `undefined` if there is none or some replicas may have garbage-collected the record. */
+  /** Returns the record's bucket, or `undefined` if the bucket is unknown or a replica may have garbage-collected the record. */
   bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
 }
 
@@ -38,7 +38,7 @@ export interface Divergence {
   readonly oldestMs: number | undefined;
 }
 
-/** The number of keys to sample from each partition at first. It is small so that the sample covers many partitions. */
+/** The number of keys to sample per partition in the first pass. It is small so that the sample covers many partitions. */
 const keysPerPartition = 16;
 /** The maximum number of records to read per partition. */
 const recordsPerPartition = 10_000;
@@ -54,7 +54,7 @@ export async function sampleStoreKeys(
 ): Promise<readonly SampledKey[]> {
   const { random, clock } = env;
   const drawn: SampledKey[] = [];
-  /** Extra keys from the partitions already read. They top up the sample if it ends up too small. */
+  /** Extra keys from the partitions that were read. They are added to the sample if the first pass finds too few keys. */
   const spare: SampledKey[] = [];
   for (const partition of shuffled(store.partitions(bucket), env)) {
     if (drawn.length >= count || clock.monotonicMs() >= untilMs) break;

@@ -35,7 +35,7 @@ export interface NodeView {
   readonly reason: string;
   /** The failure detector's suspicion level, from 0 to 1,000. */
   readonly phi: number;
-  /** The time since the node last responded to a heartbeat, or `undefined` if it never has or is not being sent heartbeats. */
+  /** The time since the node last responded to a heartbeat. Undefined if it has never responded or is not being monitored. */
   readonly lastHeartbeatAgoMs: number | undefined;
   /** Increases whenever the node refutes a suspicion. */
   readonly incarnation: number;

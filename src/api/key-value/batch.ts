@@ -72,7 +72,7 @@ function checkItems(count: number, max: number, field: string): void {
 }
 
 const concurrencyMax = 64;
-/** A batch's initial concurrency, which is low because response sizes are still unknown. Each response raises it by one. */
+/** A batch starts at this low concurrency because response sizes are unknown. The concurrency grows by one per response. */
 const concurrencyFirst = 16;
 
 /** Runs `item` for each index below `count`. Pauses while the client reads slowly, and stops if it disconnects. */

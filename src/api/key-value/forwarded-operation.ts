@@ -58,7 +58,7 @@ export class ForwardedOperations {
     return op !== undefined && this.#operations[op.$case].kind === 'read';
   }
 
-  /** Returns the status of an operation that is rejected before it starts, and counts it under the enclosing RPC. */
+  /** Returns the status of an operation that is rejected before it starts. Records the rejection in the metrics for `method`. */
   rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
     const isWrite = op !== undefined && !this.isRead(op);
     const kind = isWrite ? 'write' : 'read';

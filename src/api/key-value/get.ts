@@ -33,7 +33,7 @@ let lastResult: ReadResult | undefined;
 let lastView: ReadView | undefined;
 let lastResponse: GetResponse | undefined;
 
-/** Caches the last response, because concurrent reads of a hot key share one result and complete consecutively. */
+/** Builds the Get response. The last one is cached, because concurrent reads of a hot key share a result and finish together. */
 function responseOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
   const isKnown =
     result === lastResult && view.onConflict === lastView?.onConflict && view.omitData === lastView.omitData;

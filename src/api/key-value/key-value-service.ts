@@ -26,7 +26,7 @@ import { touch } from './touch.ts';
 import { update } from './update.ts';
 import { getWriteOutcome } from './write-outcome.ts';
 
-// To add an operation, create a file for it and add it to the first table below whose proto message has a field for it.
+// To add an operation, implement it in a new file. Then list it in the first of the tables below that applies to it.
 
 /** The operations allowed in a batch: the fields of `Mutation`. */
 const mutations: OperationTable<MutationName> = { put, delete: deletion, update };

@@ -192,13 +192,13 @@ export class OperationRun<Name extends OperationName> {
     if (wait !== undefined) throw new OperationError(wait);
   }
 
-  /** True if this operation could store the cluster's first grouped key. */
+  /** True for a write to a key in a key group. Key groups must be enabled in the cluster before such a write can run. */
   get needsGroups(): boolean {
     // An empty group counts as no group.
     return this.#operation.kind === 'write' && (this.#request.key?.group?.length ?? 0) > 0;
   }
 
-  /** Enables key groups. This prevents later downgrades, so an invalid key is rejected first. Rejects with OperationError. */
+  /** Enables key groups, after validating the key because enabling them prevents downgrades. Rejects with OperationError. */
   async openGroups(): Promise<void> {
     this.key(this.#request.key);
     await this.node.groups.open(this.how.deadlineMs);
@@ -274,7 +274,7 @@ export class OperationRun<Name extends OperationName> {
     };
   }
 
-  /** Builds the operation on a linearizable key. */
+  /** Builds the `KeyOperation` for a request to a linearizable key. */
   keyOperation({ bucket, recordKey }: NamedKey, request: KeyRequest): KeyOperation {
     this.#level = strengthText(linearizable);
     const { caller, deadlineMs, isRetry } = this.how;

@@ -43,8 +43,8 @@ const messageBytesTarget = 512 * 1024;
 /** A stream starts no new operations while its unsent results exceed this size. */
 const unsentBytesMax = 8 * 1024 * 1024;
 /**
- * The maximum number of reads that a stream starts per tick. A byte limit isn't enough, because all the values are already in
- * memory by the time their sizes are known.
+ * The maximum number of reads that a stream starts per tick. A byte limit alone wouldn't bound memory, because the size of a value
+ * is not known until the value has been loaded.
  */
 const readsPerTick = 64;
 /** The approximate size of a result, excluding its values. */
@@ -126,7 +126,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
 
   /** Starts as many operations as capacity allows. Reads the next message only when no operation is waiting. */
   #advance(): void {
-    // During shutdown, waiting operations are rejected, which needs no capacity.
+    // During shutdown, skip the capacity checks, because the waiting operations will only be rejected.
     while (!this.#ended && this.#nextWaiting < this.#waiting.length && (this.#shutdown || this.#hasRoom())) {
       const operation = this.#waiting[this.#nextWaiting] as Operation;
       const isRead = this.#deps.operations.isRead(operation.op);
@@ -156,7 +156,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
   }
 
-  /** Returns whether another read may start in this tick. Other reads wait for the next tick, when response sizes are known. */
+  /** Returns whether another read may start in this tick. Excess reads wait for the next tick, when response sizes are known. */
   #mayRead(): boolean {
     if (this.#readsThisTick >= readsPerTick) return false;
     if (this.#readsThisTick++ > 0) return true;

@@ -56,7 +56,7 @@ export function achievedMessage(strength: Strength): WireLevel {
   return strength.kind === 'level' ? levelMessage(strength.level) : WireLevel.CONSISTENCY_LEVEL_UNSPECIFIED;
 }
 
-/** Computes a value for each level once, so that requests don't allocate it. */
+/** Precomputes a value for each consistency level, to avoid an allocation on every request. */
 function byLevel<Value>(valueFor: (level: ConsistencyLevel) => Value): Record<ConsistencyLevel, Value> {
   return Object.fromEntries(levels.flatMap((level) => (level ? [[level, valueFor(level)]] : []))) as Record<
     ConsistencyLevel,

@@ -44,7 +44,7 @@ export function encodeValue(value: Value): Uint8Array {
 
 const noBytes = new Uint8Array(0);
 
-/** Encodes a value that has only data, with a single copy. */
+/** Encodes a value that has no content type or metadata. The data is copied only once. */
 function encodeData(data: Uint8Array): Uint8Array {
   const { length } = data;
   if (length === 0) return noBytes;

@@ -1,7 +1,7 @@
 /**
  * Touch changes a value's expiration time. It reads the key, then rewrites the value on the condition that the key has not changed.
- * If another write intervenes, it starts over. A retried touch is detected before the read, because the key may hold a different
- * value by then.
+ * If another write intervenes, the touch starts over. A retry is detected before the key is read, because the value may have been
+ * replaced since the first attempt.
  */
 
 import type { ReadOperation, WriteOperation, WriteResult } from '../../coordinator/operation.ts';
@@ -27,7 +27,7 @@ import { writeReportMessage } from './write-response.ts';
 /** The maximum number of attempts when other clients keep writing the key. */
 const attemptsMax = 5;
 
-/** A placeholder intent, used until the value has been read. */
+/** A placeholder for the `WriteIntent`. The real one can't be built until the current value has been read. */
 const notYetRead: WriteIntent = {
   value: undefined,
   causality: { kind: 'blind', mode: 'reject' },

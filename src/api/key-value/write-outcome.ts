@@ -18,7 +18,7 @@ import { requestIdOf } from './request-options.ts';
 export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
   name: 'getWriteOutcome',
   kind: 'read',
-  // A client with write permission may not have read permission.
+  // Accept any permission, because a client that is allowed to write the key might not be allowed to read it.
   verb: 'any',
   async execute(request, run) {
     const { coordination, tokens } = run.node;

@@ -23,7 +23,7 @@ import {
 import type { NamedKey } from '../key-value/named-key.ts';
 import { expiryOf, requestIdOf, type WireExpiry } from '../key-value/request-options.ts';
 
-/** Rejects a condition in a non-linearizable bucket. Conditions must be exact, but such a bucket could check only one replica. */
+/** Rejects a condition in a non-linearizable bucket, where it could be checked on only one replica and would be unreliable. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {
   if (condition === undefined) return;
   throw invalid(
@@ -187,7 +187,7 @@ export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): n
   return value === undefined ? start : crc32(value, start);
 }
 
-/** The CRC of each kind's first letter. Stored checksums are seeded with these values, so they must not change. */
+/** The initial checksum for each kind of write. Stored checksums depend on these values, so they must not change. */
 const kindSums = {
   put: crc32(Buffer.from('p')),
   delete: crc32(Buffer.from('d')),

@@ -77,10 +77,10 @@ export async function outcomeOfLinearizable(
   const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
     ...run.keyOperation(key, readRequest),
-    // Forward a Get to the leader. Its read brings the acceptors into agreement, after which this node can read the key too.
+    // Forward a Get to the leader. The leader's read makes the acceptors agree on the key, so that this node can then read it.
     encodeForwarded: () => encodeOperation('get', get),
   };
-  /** The leader's response. It doesn't list applied requests, so this node looks for them in a record at least as new. */
+  /** The leader's response to the Get. It has no request IDs, so this node reads them from a record that is at least as new. */
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
@@ -90,7 +90,8 @@ export async function outcomeOfLinearizable(
       const { state } = result;
       const found = findRequest(state.requests, { id: digest64(requestId) });
       const isApplied = found.kind === 'applied';
-      // This record may not be on a majority yet, but every request in it up to the leader's revision is committed.
+      // This record may not have reached a majority yet. However, a request in the record is known to be committed if its revision
+      // is no higher than the revision that the leader returned.
       if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
         const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
         return {

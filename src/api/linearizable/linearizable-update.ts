@@ -56,7 +56,7 @@ export async function updateLinearizable(
     if (updated.kind !== 'updated') return undefined;
     const value = updated.content && encodeContent(updated.content);
     const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
-    // The size includes the hidden rows for running totals. A record above the limit might not fit in a peer frame.
+    // The size includes the internal state of running totals. A record above the limit might be too large to send to a peer.
     if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
       rejected = 'too-many-bytes';
       return undefined;
@@ -78,8 +78,8 @@ export async function updateLinearizable(
     ...choices,
     condition,
     change,
-    // Don't store the request ID for running totals: the counter deduplicates them itself, and a key remembers only a few IDs. An
-    // update with a context still needs the ID, because its first attempt makes the context stale for a retry.
+    // Don't store the request ID for running totals: the counter detects their retries itself, and a key remembers only a few IDs.
+    // An update with a context still needs the ID. Without it, a retry would fail because the first attempt made the context stale.
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,
   };

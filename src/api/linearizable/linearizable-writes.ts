@@ -74,7 +74,7 @@ export async function deleteLinearizable(
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
 
-/** A touch keeps the revision and never moves the expiration time earlier, because a delayed touch must not cut a lock short. */
+/** A touch keeps the key's revision. It never shortens the TTL, because a delayed touch must not make a lock expire early. */
 export async function touchLinearizable(
   { context, expiry, options }: TouchRequest,
   key: NamedKey,
@@ -122,7 +122,7 @@ function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): b
 
 /**
  * Builds the response to a put or delete. If the write was not applied and has no explicit condition, throws OperationError
- * instead, because such a client may not check `applied`.
+ * instead, because a client that sets no condition might not check `applied`.
  */
 function writeResponse(
   result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,

@@ -18,7 +18,10 @@ export class RevisionAdvance {
     this.#layout = layout;
   }
 
-  /** Resolves once all future revisions exceed `imported`. Concurrent calls share a map change. Rejects with OperationError. */
+  /**
+   * Resolves once all future revisions are guaranteed to be higher than `imported`. This may require a change to the cluster map,
+   * which concurrent calls share. Rejects with OperationError.
+   */
   async pass(imported: number): Promise<void> {
     const revision = Math.min(imported, restorableRevisionMax);
     while (revision > revisionFloor(this.#layout.map.roundsFrom)) {

@@ -1,6 +1,6 @@
 /**
- * Implements `StartDelete`. Each key is deleted with the context that the scan read, so later writes survive. The deletion can be
- * stopped and restarted at any time.
+ * Implements `StartDelete`. Each key is deleted using the context that the scan returned for it, so a value that is written after
+ * the scan read the key survives. The deletion can be stopped and restarted at any time.
  */
 
 import { quorumAtLeast, type Strength } from '../../core/coordinator/consistency-level.ts';
@@ -63,7 +63,7 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
   };
 }
 
-/** Deletes the keys in the range. Rejects if too few replicas respond to `attemptsMax` consecutive attempts. */
+/** Deletes the keys in the range. Rejects if `attemptsMax` consecutive attempts fail because too few replicas respond. */
 export async function deleteRange(
   dependencies: DeleteRangeDependencies,
   range: DeleteRange,
@@ -164,7 +164,7 @@ class RangeDeletion {
       },
     );
     const response = status === undefined && result?.$case === 'delete' ? result.value : undefined;
-    // The key counts as deleted only if the tombstone is its sole version, with no concurrent or later value.
+    // The key counts as deleted only if no concurrent or newer value remains alongside the tombstone.
     if (response?.applied === true || response?.versionsHeld === 1) counters.keys_deleted++;
     else counters.keys_left++;
   }

@@ -56,7 +56,7 @@ export class ScanResponses {
     const omitData = this.#options?.omitData ?? false;
     if (this.#bucket.conflictPolicy === 'linearizable') {
       const state = decodeLinearizableRecord(record, crc32);
-      // The replica that listed the key has already checked its expiration.
+      // The replica that listed the key has already checked that the value has not expired.
       const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
       return { ...getResponseOf(shownRecord(state), undefined, view, tokens), revision: state.revision };
     }

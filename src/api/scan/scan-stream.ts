@@ -62,7 +62,7 @@ export interface ScanStreamOptions<Read, Row, Response> {
 /** Lets callbacks return synchronously, because a promise per key would dominate the cost of a large scan. */
 type MaybePromise<Value> = Value | Promise<Value>;
 
-/** A message is sent once it reaches this size, or once it has rows and `rowsWaitMs` has passed. */
+/** A message is sent when it reaches this size. A smaller, nonempty message is sent after `rowsWaitMs`. */
 const messageBytes = 64 * 1024;
 const rowsWaitMs = 50;
 /** The interval between progress messages when there are no rows. */

@@ -112,7 +112,7 @@ function heldRecord(
   if (conflictPolicy !== 'linearizable') return exportedRecord(recordKey, decodeRecord(bytes, crc32));
   const agreed = decodeLinearizableRecord(bytes, crc32);
   const { versions, state } = shownRecord(agreed);
-  // The replica that listed the key has already checked its expiration.
+  // The replica that listed the key has already checked that the value has not expired.
   const shown = versions.map((version) => versionMessage(version, 0, false));
   if (state !== undefined) shown.push(mergedVersion(state, false));
   return exportedValue(recordKey, { versions: shown, revision: agreed.revision });

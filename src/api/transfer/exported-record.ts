@@ -28,7 +28,7 @@ import { requestIdOf } from '../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
 
-/** The highest value size limit that a bucket can have. The bucket's own limit may have been lowered since the write. */
+/** The largest value that any bucket can allow. A bucket's current limit isn't used, because older values may exceed it. */
 const valueBytesMax = 1024 * 1024;
 const noBytes = new Uint8Array(0);
 

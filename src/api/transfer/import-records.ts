@@ -38,7 +38,7 @@ export interface ImportDependencies extends OperationDependencies {
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
 const recordsMax = 1_000;
-/** Merging concurrent writes can grow a record to this multiple of the size limit for client writes. */
+/** A record that merges concurrent writes can be this many times larger than the size limit for client writes. */
 const mergedMax = 4;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;

@@ -133,7 +133,7 @@ function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
   return scope;
 }
 
-/** The client's position after a message. */
+/** The client's position in the watch after it has received a message. */
 type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
 
 interface SizedChange {
@@ -187,7 +187,7 @@ class ClientWatch {
       for (const { change, bytes } of read) {
         if (isListed && change.state?.state === GetResponse_State.STATE_ABSENT) continue;
         if (length > 0 && length + bytes > partBytes) {
-          // Keep the previous token, so that a client that resumes from here receives all parts again.
+          // This is only part of the batch. Send the previous token, so that a client that resumes here gets the whole batch again.
           await this.#call.send({ changes, gap: false, synced: false, ...this.#known });
           changes = [];
           length = 0;

@@ -61,14 +61,14 @@ export function quorumOf(n: number): number {
 }
 
 /**
- * Returns how many of the other N - 1 replicas must return intact records before a corrupt record may be replaced. That many
- * replicas overlap with every majority that included the corrupt replica, so no acknowledged quorum write is lost.
+ * Returns how many of the other N - 1 replicas must return intact records before a corrupt record may be replaced. Any set of that
+ * size overlaps every majority that included the corrupt replica, so no acknowledged quorum write is lost.
  */
 export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
-/** Applies `restoreResponsesOf` to each replica set. A corrupt replica needs responses from the sets it belongs to. */
+/** Applies `restoreResponsesOf` to each replica set. Only the sets that contain the corrupt replica need to respond. */
 export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
   return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
 }
@@ -178,7 +178,7 @@ export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
   return isEnough ? wanted : { kind: 'level', level: 'quorum' };
 }
 
-/** Returns the number of responses needed from N replicas. A level above N is invalid and is never silently lowered. */
+/** Returns the number of responses needed from N replicas. A level that needs more than N is rejected, never lowered. */
 export function responsesNeeded(strength: Strength, n: number, operation: 'read' | 'write'): ResponsesNeeded {
   if (strength.kind === 'replicas') {
     const { count } = strength;

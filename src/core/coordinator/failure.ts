@@ -55,7 +55,7 @@ export type Failure =
       readonly problem: string;
     }
   | { readonly kind: 'bucket-unknown'; readonly bucket: string }
-  /** Detected before anything was sent. */
+  /** Too few replicas are up. This is detected before any request is sent. */
   | {
       readonly kind: 'not-enough-replicas';
       readonly required: number;
@@ -104,7 +104,7 @@ export type Failure =
   | { readonly kind: 'contention' }
   /** There is no record of whether an earlier attempt was applied. This attempt did nothing. */
   | { readonly kind: 'request-forgotten' }
-  /** The counter doesn't know the running total's writer. If `outcome` is `unknown`, an earlier attempt may have been counted. */
+  /** The counter doesn't recognize the writer ID. If `outcome` is `unknown`, an earlier attempt may have been counted. */
   | { readonly kind: 'writer-expired'; readonly outcome: 'not-applied' | 'unknown' }
   /** A gRPC library retried a write that has no request ID. The retry did nothing, but the original may have been applied. */
   | { readonly kind: 'retried-without-id' }

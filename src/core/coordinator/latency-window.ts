@@ -10,7 +10,7 @@ export interface LatencyWindowOptions {
   readonly samplesMax?: number;
   /** The maximum age of a sample, so that a slow period is eventually forgotten. Defaults to 10 s. */
   readonly ageMsMax?: number;
-  /** The number of new samples after which the percentile is recomputed. Sorting is expensive, so it defaults to 256. */
+  /** The number of new samples after which the percentile is recomputed. Defaults to 256, because sorting is expensive. */
   readonly refreshEvery?: number;
 }
 

@@ -48,7 +48,7 @@ export interface ReadCoreOptions {
   readonly minContext: CausalContext | undefined;
   readonly policy: ConflictPolicy;
   readonly digestOf: (record: VersionedRecord) => Digest;
-  /** The intact responses that are required to replace a corrupt record. If `undefined`, corrupt records are left alone. */
+  /** The intact replicas that must respond before a corrupt record is replaced. If `undefined`, it is never replaced. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
 }
 
@@ -85,7 +85,7 @@ export class ReadCore {
   #corrupt: Set<NodeId> | undefined;
   /** The digest that each corrupt replica was restored to, or `undefined` if the restore failed. */
   #restored: Map<NodeId, Digest | undefined> | undefined;
-  /** The unacknowledged repair that was sent to each replica. Later responses may have changed the merged record. */
+  /** The record in each replica's unacknowledged repair. The merged record may have changed since the repair was sent. */
   #repairing: Map<NodeId, Held> | undefined;
   #groups: readonly ResponseGroup[];
   #groupBits: readonly number[] | undefined;
@@ -162,7 +162,7 @@ export class ReadCore {
     }
     const response = this.#responses.get(from);
     if (response === undefined) return;
-    // The replica has the record that was sent, which may lack versions from later responses. The next repair sends those.
+    // The replica now has the record that was sent. If more versions have arrived since then, the next repair sends them.
     this.#responses.set(from, { ...(held ?? sent), firstDigest: response.firstDigest, full: true });
     this.#merged = undefined;
   }
@@ -183,7 +183,7 @@ export class ReadCore {
     return lackingGroup(groups, (node) => this.#responses.has(node)) === undefined;
   }
 
-  /** Returns whether a replica has the merge of all responses. */
+  /** Returns whether the replica's record equals the record merged from all responses. */
   holdsMerge(node: NodeId): boolean {
     return this.#responses.get(node)?.digest === this.#merge().digest;
   }
@@ -352,7 +352,7 @@ export class ReadCore {
     this.#restored.set(node, digest);
   }
 
-  /** Returns the fewest additional replicas needed to satisfy every group, by preference, or `undefined` if too few remain. */
+  /** Picks the fewest additional replicas that satisfy every group, in order of preference. Returns `undefined` if it can't. */
   #toAsk(promisedBits: number): readonly NodeId[] | undefined {
     const nodes: NodeId[] = [];
     let bits = promisedBits;
@@ -420,7 +420,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Requests full records, because at this late stage a digest could cost another round trip. */
+  /** Queries more replicas. It requests full records, because a mismatched digest would cost yet another round trip. */
   #ask(nodes: readonly NodeId[]): ReadStep {
     this.#await(nodes);
     return { kind: 'ask', records: nodes, digests: [] };

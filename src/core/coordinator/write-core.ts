@@ -155,7 +155,7 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // A replica that hasn't responded is counted along with its fallback node, so this overestimates until one of them responds.
+      // This can overestimate, because a replica that hasn't responded and its fallback node are both counted until one responds.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
@@ -201,8 +201,9 @@ export class WriteCore {
   }
 
   /**
-   * Removes and returns the missing replica whose hint would help the most groups that are short of responses. A group is short if
-   * its received and expected responses don't meet the level. Replicas that are probably down are not expected to respond.
+   * Removes a replica from `#missing` and returns it. It picks the replica that belongs to the most groups that need more
+   * responses. A group needs more if its received and expected responses don't meet the level. Replicas that are probably down are
+   * not expected to respond.
    */
   #takeMissing(): NodeId | undefined {
     const { groups } = this.#options;

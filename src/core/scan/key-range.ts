@@ -10,8 +10,8 @@ import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../l
 /** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {
   /**
-   * The key group, or empty for ungrouped keys. If undefined, an unbounded range selects all keys and a bounded one only ungrouped
-   * keys.
+   * The key group to select. An empty value selects ungrouped keys. If this is undefined, the range selects all keys when it has no
+   * bounds, and only ungrouped keys otherwise.
    */
   readonly group?: Uint8Array | undefined;
   readonly prefix: Uint8Array;

@@ -46,7 +46,7 @@ export class StreamTokens<Place> {
     this.#crc32 = crc32;
   }
 
-  /** Returns the scope for `encode` and `decode`. Two requests must have the same `target` if and only if they may share tokens. */
+  /** Returns the scope for `encode` and `decode`. Requests can use each other's tokens exactly when their `target` is equal. */
   scopeOf(target: Uint8Array): Uint8Array {
     const bound = new Uint8Array(this.#clusterId.length + 1 + target.length);
     bound.set(this.#clusterId);

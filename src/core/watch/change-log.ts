@@ -1,9 +1,9 @@
 /**
- * An in-memory ring buffer of a node's record changes, in order. Each entry is a partition and a key. A reader is just a position,
- * so slow readers cost nothing. A reader that falls too far behind finds that its position has been overwritten.
+ * An in-memory ring buffer of a node's record changes, in order. Each entry holds a partition and a key. A reader's only state is
+ * its position, so slow readers cost nothing. If a reader falls too far behind, its unread changes are overwritten.
  *
- * Invariants (change-log.test.ts): positions count up from 1. The log holds every change from `first` to `end`, and never more than
- * `bytesMax` bytes.
+ * Invariants (change-log.test.ts): positions count up from 1. The log holds every change from `first` to `end`, and its size never
+ * exceeds `bytesMax`.
  */
 
 import { assert } from '../assert.ts';
@@ -20,7 +20,7 @@ interface Segment {
   used: number;
 }
 
-/** Each key is preceded by its partition and its length, two bytes each. */
+/** Each key is preceded by a two-byte partition number and a two-byte key length. */
 const headerLength = 4;
 const changesPerMark = 64;
 const segments = 64;

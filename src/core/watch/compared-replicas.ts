@@ -1,7 +1,7 @@
 /**
- * The results of anti-entropy exchanges that watches rely on. A successful exchange establishes two facts:
+ * Remembers the results of anti-entropy exchanges for use by watches. A successful exchange establishes two facts:
  *
- * - This node has all the data that the peer held when the exchange began. A reader of the local log has seen it all by `endedAt`.
+ * - This node has all the data that the peer held when the exchange began. The local log records that data at or before `endedAt`.
  * - The peer has every change that was in the local log when the exchange began.
  */
 
@@ -13,11 +13,14 @@ export interface ComparedReplica {
   readonly node: NodeId;
   /** The wall clock time at which the exchange began. Undefined if this node did not receive everything that the peer held. */
   readonly begunAtMicros: number | undefined;
-  /** The position up to which all changes were on the local disk when the exchange began. Undefined if unknown. */
+  /** All changes up to this position were on the local disk when the exchange began. Undefined if unknown. */
   readonly heldTo: number | undefined;
   /** The end of the log when the exchange finished. */
   readonly endedAt: number;
-  /** The position up to which the peer's log was on its disk before the first hash was read. Undefined if the peer had no log. */
+  /**
+   * A position in the peer's log. All changes up to this position were on the peer's disk before the exchange read its first hash.
+   * Undefined if the peer had no log.
+   */
   readonly place: Pick<LogPlace, 'log' | 'position'> | undefined;
 }
 
@@ -40,7 +43,10 @@ export class ComparedReplicas {
     return this.#ended.get(node)?.some(({ heldTo = -1 }) => heldTo >= position) === true;
   }
 
-  /** For each node, returns the position in its log up to which a reader at the local `position` has seen all changes, if known. */
+  /**
+   * Translates a `position` in the local log into a position in each node's log, where one is known. A reader that has reached
+   * `position` has also seen every change up to the returned positions.
+   */
   placesAt(nodes: Iterable<NodeId>, position: number): readonly LogPlace[] {
     const places: LogPlace[] = [];
     for (const node of nodes) {
@@ -53,7 +59,8 @@ export class ComparedReplicas {
   }
 
   /**
-   * Returns a time (Unix microseconds) such that a reader at `position` has seen all the data that these nodes held then, if known.
+   * Returns a time in Unix microseconds, or `undefined` if unknown. A reader at `position` has seen all the data that `nodes` held
+   * at that time.
    */
   knownUntil(nodes: Iterable<NodeId>, position: number): number | undefined {
     let until: number | undefined;

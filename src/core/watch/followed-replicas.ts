@@ -1,8 +1,9 @@
 /**
- * Chooses the nodes that a watch follows. A watch follows one replica per partition, because that replica eventually receives every
- * write, and a write to N replicas then produces only one event. The followed nodes form a list, and each partition is assigned to
- * the first of its replicas in that list. Any node with the same cluster map can therefore derive the assignment from the list
- * alone.
+ * Chooses the nodes that a watch follows. One replica per partition is enough, because every replica eventually receives every
+ * write. Following only one also avoids N events for each write.
+ *
+ * The followed nodes form a list. Each partition is assigned to the first node in the list that replicates it. Any node with the
+ * same cluster map can therefore derive the assignment from the list alone.
  */
 
 import type { Crc32 } from '../binary.ts';
@@ -11,9 +12,9 @@ import type { NodeId, PartitionId } from '../identity.ts';
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
- * Builds a short list greedily: a partition's first live replica is added only if none of its replicas is listed yet. `self` comes
- * first if it is a replica, because reading from it needs no network hop. Returns `undefined` if some partition has no live
- * replica.
+ * Builds a short list of nodes greedily. For each partition that has no replica in the list yet, it adds the first live replica.
+ * `self` comes first if it is a replica, because reading from it needs no network hop. Returns `undefined` if some partition has no
+ * live replica.
  */
 export function chooseReplicas(
   partitions: readonly PartitionId[],
@@ -50,8 +51,8 @@ export function planOf(
 }
 
 /**
- * Returns the checksum that identifies a plan in a token. Under another cluster map, the same list may assign a partition to a
- * different replica, whose log can't show what the watch missed.
+ * Returns a checksum of the assignment of partitions to replicas, for use in resume tokens. A new cluster map may assign a
+ * partition to a different replica in the same list. That replica's log can't tell the watch which changes it missed.
  */
 export function planSum(plan: Uint16Array, crc32: Crc32): number {
   const bytes = new Uint8Array(plan.length * 2);
@@ -63,8 +64,8 @@ export function planSum(plan: Uint16Array, crc32: Crc32): number {
 }
 
 /**
- * Returns how many other replicas must also hold a replica's data for every QUORUM read to see it. A read can skip up to `copies -
- * quorum` replicas, so the data must be on that many replicas in addition to the original one.
+ * Returns how many peers must also hold a replica's data so that every QUORUM read sees that data. A QUORUM read skips up to N -
+ * `quorum` replicas, where N is `copies`, so the data must be on that many peers as well as on the original replica.
  */
 export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;

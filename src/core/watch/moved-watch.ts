@@ -1,9 +1,9 @@
 /**
- * Fails a watch over to other replicas without a gap. `test/model/watch` checks these rules with random schedules.
+ * Moves a watch to other replicas without a gap. `test/model/watch` checks these rules with random schedules.
  *
- * In an anti-entropy exchange, the followed replica learns the peer's log position from before the exchange, and receives
- * everything that the peer held at that position. A watch that has read past the end of the exchange can therefore continue from
- * that position in the peer's log.
+ * When an anti-entropy exchange starts, the peer reports its log position. During the exchange, the followed replica receives
+ * everything that the peer held at that position. Once a watch has read all the changes that the exchange produced, it can
+ * therefore continue from the reported position in the peer's log.
  *
  * After a failover, changes are marked as replayed until the logs show that the new replicas hold everything that the old replica
  * sent. Until then, a change may be a duplicate, or may be older than a state that the client has already seen.
@@ -34,7 +34,8 @@ export function moveWatch(
   );
   if (plan === undefined) return undefined;
   const others = new Map(point.others.map((place) => [place.node, place]));
-  // Never fail over to a dropped replica. The position that others report for it doesn't cover the partitions that it served.
+  // Never fail over to a replica that the watch is leaving. Its position in `others` is valid only for the partitions that were
+  // followed on other replicas.
   const isLeft = ({ node }: LogPlace): boolean => left.some((place) => place.node === node);
   const next = new Map<NodeId, FollowedPlace>();
   for (const place of point.places) if (!left.includes(place)) next.set(place.node, place);
@@ -76,9 +77,9 @@ export interface ReportedPlaces {
 }
 
 /**
- * Returns the position at which the watch could continue on each of the other replicas. A replica has such a position only if every
- * followed replica that shares a partition with it has reported one, and the earliest report is used. `sharing` maps each node to
- * the list indexes of those followed replicas.
+ * Returns a failover position for each of the other replicas. `sharing` maps each of those nodes to the list indexes of the
+ * followed replicas that share a partition with it. All of those followed replicas must have reported a position for the node, or
+ * the node is omitted. If they report different positions, the earliest one is used.
  */
 export function placesOfOthers(
   followed: readonly ReportedPlaces[],
@@ -101,8 +102,8 @@ export function placesOfOthers(
 }
 
 /**
- * Merges two lists of positions, keeping the later position for each node. A known position remains valid even if no replica has
- * reported it since the watch resumed, because the client has already seen those changes.
+ * Merges two lists of positions, keeping the later position for each node. A position in `known` is kept even if no replica has
+ * reported it since the watch resumed, because the client has already seen the changes up to that position.
  */
 export function laterPlaces(known: readonly LogPlace[], told: readonly LogPlace[]): readonly LogPlace[] {
   const later = new Map(known.map((place) => [place.node, place]));

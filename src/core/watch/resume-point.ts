@@ -26,7 +26,7 @@ export interface LogPlace {
 }
 
 export interface FollowedPlace extends LogPlace {
-  /** The end of the log when the last record was read. The records sent may reflect any change up to this position. */
+  /** The end of the log when the most recent record was read. The records sent may reflect any change up to this position. */
   readonly readTo: number;
 }
 
@@ -39,10 +39,11 @@ export interface ResumePoint {
   readonly map: number;
   /** The position on each followed replica, in list order (see followed-replicas.ts). If empty, the watch must restart. */
   readonly places: readonly FollowedPlace[];
-  /** Positions on other replicas of the same partitions, up to which the client has seen everything. */
+  /** Failover positions in the logs of other replicas. The client has seen every change up to each of these positions. */
   readonly others: readonly LogPlace[];
   /**
-   * Previously followed replicas that may be ahead of the current ones, each with the furthest position the client may have seen.
+   * Previously followed replicas that may be ahead of the current ones. Each entry is the furthest position that the client may
+   * have seen in that replica's log.
    */
   readonly ahead: readonly LogPlace[];
 }

@@ -155,7 +155,7 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
     return this.#stream.movedMs;
   }
 
-  /** Aborts a response that the client isn't reading. If it was already written to the socket, this closes the connection. */
+  /** Aborts a response that the client isn't reading. Closes the connection if the response was already written to the socket. */
   close(code: number): void {
     if (!this.#stream.closed) this.#stream.close(code);
     else if (!this.isOver) this.#session.socket.destroy();

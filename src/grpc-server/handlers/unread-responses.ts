@@ -1,4 +1,4 @@
-/** Tracks unread responses. A full node resets the calls of clients that have stopped reading. */
+/** Tracks responses that clients haven't read. When the node is near capacity, it resets the calls of stalled clients. */
 
 import { constants } from 'node:http2';
 import { RenewedSet } from '../../core/renewed-map.ts';
@@ -49,7 +49,7 @@ export class UnreadResponses {
     });
   }
 
-  /** Resets calls whose clients have read nothing for the maximum call duration. */
+  /** Resets each call whose client has read nothing for longer than the maximum call duration. */
   #resetStalled(): void {
     if (!this.#admission.tight) return;
     const beforeMs = this.#env.clock.monotonicMs() - this.#callMsMax;

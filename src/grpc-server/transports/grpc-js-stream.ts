@@ -1,5 +1,5 @@
 /**
- * Lets grpc-js serve the streams of the built-in HTTP/2 server that are not plain unary calls. grpc-js expects a node:http2
+ * Connects the built-in HTTP/2 server to grpc-js, which serves everything except plain unary calls. grpc-js expects a node:http2
  * ServerHttp2Stream, so each stream is wrapped in a Duplex with the members that grpc-js uses.
  */
 

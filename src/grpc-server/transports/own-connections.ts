@@ -16,7 +16,7 @@ export type OwnConnectionsOptions = Pick<
   'streamsPerConnectionMax' | 'connectionIdleMs' | 'connectionAgeMs'
 >;
 
-/** The time that a connection has to finish its calls after reaching its maximum age. It exceeds the default cap on deadlines. */
+/** The grace period for calls on a connection that has reached its maximum age. It exceeds the default maximum call timeout. */
 export const ageGraceMs = 30_000;
 export const keepaliveMs = 30_000;
 export const keepaliveTimeoutMs = 10_000;
