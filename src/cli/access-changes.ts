@@ -20,7 +20,7 @@ export interface IdentityOptions extends QuotaOptions {
   readonly clearCertificates?: boolean;
 }
 
-/** Applies the options to an identity. With no options, clears all its settings, which is how existing scripts revoke access. */
+/** Applies the options to an identity. With no options, clears all its settings. Existing scripts rely on this to revoke access. */
 export function updatedIdentity(
   name: string,
   current: Identity | undefined,

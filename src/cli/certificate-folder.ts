@@ -119,7 +119,10 @@ function isTaken({ certificate, key }: PairPaths): boolean {
   return existsSync(certificate) || existsSync(key);
 }
 
-/** Writes each file atomically, readable only by its owner. A node that reads a mismatched pair keeps its current certificate. */
+/**
+ * Writes each file atomically, readable only by its owner. A node may read the files between the two writes. It then finds that the
+ * key doesn't match the certificate, and keeps using its current certificate.
+ */
 function writePair({ certificate, key }: PairPaths, pair: KeyPair): void {
   mkdirSync(join(certificate, '..'), { recursive: true, mode: 0o700 });
   for (const [path, text] of [

@@ -7,7 +7,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Settings } from './schema.ts';
 
-/** The complete configuration of one node. This type overrides the sections that `parseConfig` fills in, and inherits the rest. */
+/** The complete configuration of one node. It is the same as `Settings`, except for the sections that `parseConfig` fills in. */
 export type Config = Override<
   Settings,
   {
@@ -23,8 +23,8 @@ export type Config = Override<
     storage: WithDefaults<Settings['storage'], 'path'>;
     log: WithDefaults<Settings['log'], 'format'>;
     /**
-     * The cluster that the file describes, if the file sets `join` and also lists this node. Only founding members use this field,
-     * and only until the first change to the cluster.
+     * The cluster settings from the configuration file. This field is set if the file has `join` and also lists this node as a
+     * member. Only the cluster's founding members use the field, and only until the first change to the cluster.
      */
     founding?: Pick<Config, 'cluster' | 'members' | 'buckets' | 'gossip'>;
   }
@@ -42,7 +42,7 @@ export type GossipConfig = Settings['gossip'];
 
 type Override<Base, Fields> = Omit<Base, keyof Fields> & Readonly<Fields>;
 
-/** A section in which these optional settings always have a value. */
+/** A configuration section in which the optional settings listed in `Name` always have a value. */
 type WithDefaults<Section, Name extends keyof Section> = Override<
   Section,
   { [Key in Name]: NonNullable<Section[Key]> }

@@ -9,7 +9,7 @@ import { tlsProblems } from './tls-config.ts';
 /** A field's location, such as `['members', 1, 'zone']`. */
 export type Path = readonly (string | number)[];
 
-/** A violated constraint on the fields in `paths`. The message continues a sentence that starts with the first field. */
+/** A violated constraint on the fields in `paths`. The message is printed after the name of the first field. */
 export interface Problem {
   readonly paths: readonly Path[];
   readonly message: string;
@@ -58,7 +58,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
 interface LowerBound {
   readonly field: NumberSetting;
   readonly from: NumberSetting | 'buckets.value_bytes_max';
-  /** The minimum of `field`. It defaults to the value of `from`. */
+  /** The minimum value of `field`. Default: the value of the setting that `from` names. */
   readonly least?: number;
   /** Why the bound exists, and which of the two settings to change. */
   readonly why: string;

@@ -23,8 +23,8 @@ export interface HttpDependencies {
 }
 
 /**
- * Checks new connections. If `problem` is set, the connection may use only the health endpoints, and `report` is called if it
- * requests `/metrics`.
+ * Checks each new connection, and passes it to `enter`. If the gate also passes a `problem`, the connection may use only the health
+ * endpoints. If such a connection requests `/metrics`, the server calls `report`.
  */
 export interface HttpGate {
   admit(

@@ -52,7 +52,8 @@ export class Family<Child extends Series = Series> extends Instrument {
   }
 
   /**
-   * Returns the series for these label values, given in declaration order. Series beyond the limit share the label value `other`.
+   * Returns the series for these label values, given in declaration order. Once the family has `seriesMax` series, all new label
+   * combinations share one series whose labels are all `other`.
    */
   with(...values: readonly string[]): Child {
     const key = values.length === 1 ? (values[0] as string) : values.join('\0');
@@ -90,7 +91,7 @@ class Count implements CounterSeries, Series {
 
 class Distribution implements HistogramSeries, Series {
   readonly #bounds: readonly number[];
-  /** The count of each bucket, not cumulative. The last bucket is above all bounds. */
+  /** The count of each bucket, not cumulative. The last bucket counts the values above the highest bound. */
   readonly #counts: Float64Array;
   #sum = 0;
 

@@ -1,6 +1,6 @@
 /**
- * A non-blocking log writer. A full disk, a stuck reader or a closed pipe can lose log lines, but never stalls the node. Unwritten
- * lines are buffered up to a limit, then counted and dropped.
+ * A non-blocking log writer. If the disk is full, the reader is stuck or the pipe is closed, log lines may be lost, but the node
+ * never stalls. Unwritten lines are buffered up to a limit. Further lines are counted and dropped.
  */
 
 import sonicBoom from 'sonic-boom';
@@ -84,7 +84,7 @@ export class LogOutput {
   #attempt(text: string): Outcome {
     this.#outcome = 'written';
     this.#stream.write(text);
-    // The listeners above may have changed the outcome by now.
+    // The stream's listeners may have changed `#outcome` during the write.
     const outcome = this.#outcome as Outcome;
     if (outcome === 'written') this.#recovered();
     else this.#retry ??= this.#deps.timers.every(retryMs, () => this.#attempt(''));

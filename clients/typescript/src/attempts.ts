@@ -29,7 +29,8 @@ export class StubCall {
   /** Without `timeoutMs`, the call has no deadline. */
   constructor(metadata: Readonly<Record<string, string>>, signal: AbortSignal, timeoutMs?: number) {
     this.metadata = new Metadata(metadata);
-    // nice-grpc doesn't set a deadline. The server gives up slightly before this timeout and reports the outcome so far.
+    // nice-grpc doesn't set a deadline, so set the header here. The server gives up slightly before the timeout expires, and
+    // reports what it knows about the outcome.
     if (timeoutMs !== undefined) this.metadata.set('grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`);
     this.signal = signal;
   }
@@ -47,8 +48,8 @@ export interface Operation<Result> {
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
   /**
-   * Reports whether part of the operation may have been applied, regardless of the last failure. Only operations that have several
-   * parts, such as batches, set this.
+   * Reports whether part of the operation may have been applied, even if the last attempt applied nothing. Only operations with
+   * several parts, such as batches, provide this function.
    */
   readonly isUncertain?: () => boolean;
   /** Makes one attempt. */

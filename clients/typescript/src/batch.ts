@@ -1,6 +1,6 @@
 /**
- * A batch sends many keys in one call and streams back their results. Only the items that had a transient failure, or had no
- * response when the connection broke, are retried on another endpoint.
+ * A batch sends many keys in one call and streams back their results. An item is retried on another endpoint only if it had a
+ * transient failure, or if the connection broke before its response arrived.
  */
 
 import { ClientError, Status } from 'nice-grpc';
@@ -52,7 +52,7 @@ export interface OpenItem {
   readonly isUncertain: boolean;
 }
 
-/** The mutable state of an open item. */
+/** The mutable state of an item that has no result yet. */
 interface Item extends OpenItem {
   isUncertain: boolean;
   /** The item's transient failure in the last attempt. Undefined if it had no response. */
@@ -96,7 +96,7 @@ export async function* runBatch<Response extends ItemResponse, Result>(
       send: async (endpoint, call, { attempt, isUncertain }) => {
         const items = [...open];
         for (const item of items) {
-          // An item without a response inherits the outcome of its call.
+          // If the item got no response and the previous call may have been applied, the item may have been applied too.
           if (item.failure === undefined) item.isUncertain ||= isUncertain;
           item.failure = undefined;
         }
@@ -137,7 +137,7 @@ export async function* runBatch<Response extends ItemResponse, Result>(
   }
 }
 
-/** Fails the attempt if any item has no result. The next attempt waits for the longest delay that any item's failure requests. */
+/** Fails the attempt if any item has no result. If the failed items request different retry delays, the longest delay applies. */
 function throwIfOpen(items: readonly Item[]): void {
   const failures = items.flatMap(({ failure }) => failure ?? []);
   const pending = items.length - failures.length;

@@ -317,8 +317,8 @@ export class Client {
   }
 
   /**
-   * Returns a CRDT counter, which needs no read before a write and never has siblings. Reuse the object: it combines the additions
-   * made while a call is in flight into the next call.
+   * Returns a CRDT counter, which needs no read before a write and never has siblings. Reuse the returned object: while one call is
+   * in flight, the counter collects further additions and sends them together in the next call.
    */
   counter(bucket: string, key: Key, options: CounterOptions = {}): Counter {
     return new Counter(this.#dataType(bucket, key, options), options.path ?? [], options.exact ?? false);

@@ -19,7 +19,7 @@ import { Value } from './value.ts';
  * - `absent`: the key has no value.
  * - `present`: the key has a value.
  * - `revision`: the key hasn't been written since this revision.
- * - `data`: the value is exactly this data, even if it was different in between.
+ * - `data`: the current value is exactly this data. It doesn't matter whether the value was changed and then changed back.
  */
 export type Condition =
   | 'absent'
@@ -44,8 +44,8 @@ export interface Applied extends WriteResult {
 export interface NotApplied {
   readonly applied: false;
   /**
-   * `UNKNOWN` if an earlier attempt got no response, because that attempt may have been applied and then superseded. This never
-   * happens with a `revision` condition.
+   * The outcome across all attempts. It is `UNKNOWN` if an earlier attempt got no response, because that attempt may have been
+   * applied and then superseded. With a `revision` condition, the outcome is never `UNKNOWN`.
    */
   readonly outcome: 'NOT_APPLIED' | 'UNKNOWN';
   /** The context of the key's current state. */

@@ -1,7 +1,7 @@
 /**
- * An opaque token that covers the versions of a key that a response returned. Pass it to the next write of the key to supersede
- * exactly those versions, or to a read as `minContext` to get a state that is at least as recent. A context is valid only for one
- * key in one cluster. You can store it or send it to another process as text, but don't parse its contents.
+ * An opaque token that identifies which versions of a key a response returned. Pass it to the next write of the key to supersede
+ * exactly those versions. Pass it to a read as `minContext` to get a state that is at least as recent as those versions. A context
+ * is valid only for one key in one cluster. You can store it or send it to another process as text, but don't parse its contents.
  */
 export class Context {
   readonly #bytes: Uint8Array;

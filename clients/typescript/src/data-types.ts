@@ -9,11 +9,11 @@ import type { MergedValue } from './gen/kindred/v1/types.ts';
 import type { CallOptions, ReadOptions, WriteOptions } from './options.ts';
 import { Value, type ValueLike } from './value.ts';
 
-/** Options for every change of a data type. The timeout options also apply to reads. */
+/** Options that apply to every change to a CRDT. The timeout options also apply to reads. */
 export interface DataTypeOptions extends Omit<WriteOptions, 'requestId'>, CallOptions {
   /** The path of a nested field, outermost name first: up to 8 names of 1 to 255 bytes. Default: the key's top-level value. */
   readonly path?: readonly string[] | undefined;
-  /** The TTL in milliseconds, if a change creates the value. Default: the bucket's setting. */
+  /** The TTL in milliseconds. It applies only when a change creates the value. Default: the bucket's setting. */
   readonly ttlMs?: number | undefined;
   /** The options for reads. */
   readonly read?: Pick<ReadOptions, 'consistency' | 'replicas' | 'fallback'> | undefined;
@@ -25,9 +25,10 @@ export interface CounterOptions extends DataTypeOptions {
    * Counts each addition exactly once, regardless of retries. Requires a bucket with `conflict_policy: linearizable`. Default:
    * false.
    *
-   * If `add` fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded from the count once a later `add` succeeds. The
-   * exception is WRITER_EXPIRED, after which earlier additions with the outcome UNKNOWN may still count. An error with the outcome
-   * NONE means that the addition was counted, but the value couldn't be read.
+   * If `add` fails with the outcome UNKNOWN or NOT_APPLIED, the next successful `add` ensures that the failed amount isn't counted.
+   * There is one exception: after a WRITER_EXPIRED error, earlier additions with the outcome UNKNOWN may stay in the count.
+   *
+   * If `add` fails with the outcome NONE, the addition was counted, but the counter's new value couldn't be read.
    */
   readonly exact?: boolean | undefined;
 }
@@ -88,11 +89,11 @@ interface Sum {
   result: Promise<bigint>;
 }
 
-/** A counter that includes all concurrent additions. */
+/** A CRDT counter. Concurrent additions are all counted. */
 export class Counter {
   readonly #field: Field;
   readonly #exact: ExactAdder | undefined;
-  /** The most recent sum, until its call completes. */
+  /** The most recent group of combined additions. The field is cleared when that group's call completes. */
   #last: Sum | undefined;
 
   constructor(calls: DataTypeCalls, path: readonly string[], isExact: boolean) {

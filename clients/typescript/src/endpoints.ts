@@ -24,7 +24,7 @@ export interface TlsOptions {
 }
 
 const CONNECT_MS_MAX = 1000;
-/** The timeout of the diagnostic call in `problem`, which fails immediately unless the endpoint has just recovered. */
+/** The timeout of the diagnostic call that `problem` makes. The call fails immediately unless the endpoint has just recovered. */
 const PROBLEM_MS_MAX = 100;
 const LOOPBACK = /^(localhost|127(\.\d{1,3}){3}|\[::1\]):\d+$/i;
 
@@ -37,7 +37,7 @@ export class Endpoint {
   readonly watch: WatchServiceClient;
   readonly #channel: Channel;
   readonly #onChange: () => void;
-  /** When a caller first waited for the current connection attempt. */
+  /** The time at which a caller first started waiting for the current connection attempt. */
   #connectingSinceMs: number | undefined;
 
   constructor(address: string, credentials: ChannelCredentials, onChange: () => void, options: object = {}) {
@@ -119,8 +119,9 @@ export class Endpoint {
 }
 
 /**
- * grpc-js sends the host as the TLS server name (SNI) even if it is an IP address, which RFC 6066 forbids and Node 25 and later
- * reject. grpc-js can't omit the name, so an IP address gets a placeholder, and the certificate is verified against the address.
+ * Builds the credentials and TLS options for an address. grpc-js always sends the host as the TLS server name (SNI). RFC 6066
+ * forbids an IP address as the server name, and Node 25 and later reject one. For an IP address, the client therefore sends a
+ * placeholder name, and verifies the certificate against the real address.
  */
 function securityOf(
   address: string,
@@ -143,7 +144,7 @@ export class Endpoints {
   /** True if the client has a token but no TLS. A plaintext token must not leave this machine. */
   readonly #isLoopbackOnly: boolean;
   readonly #rotation: readonly Endpoint[];
-  /** All endpoints, including those that direct routing discovered, which aren't in the rotation. */
+  /** All endpoints by address. This includes endpoints that direct routing discovered, which round-robin doesn't use. */
   readonly #byAddress = new Map<string, Endpoint>();
   #cursor = 0;
   #changed = deferred();
@@ -178,7 +179,9 @@ export class Endpoints {
     return !this.#isLoopbackOnly || LOOPBACK.test(address);
   }
 
-  /** Returns the endpoint for an address, creating it if necessary. Only the constructor's addresses are in the rotation. */
+  /**
+   * Returns the endpoint for an address, creating it if necessary. Round-robin uses only the addresses passed to the constructor.
+   */
   at(address: string): Endpoint {
     const known = this.#byAddress.get(address);
     if (known !== undefined) return known;
@@ -190,7 +193,7 @@ export class Endpoints {
     return endpoint;
   }
 
-  /** Closes the endpoints that direct routing discovered and that aren't in `addresses`. Their in-flight calls can finish. */
+  /** Closes each endpoint that direct routing discovered, unless its address is in `addresses`. In-flight calls can finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
       if (addresses.has(address) || this.#rotation.includes(endpoint)) continue;
@@ -200,8 +203,9 @@ export class Endpoints {
   }
 
   /**
-   * Returns the next connected endpoint, avoiding `last` if possible, or undefined if none is connected. If every endpoint in the
-   * rotation is down, for example because those nodes left the cluster, falls back to an endpoint that direct routing discovered.
+   * Returns the next connected endpoint in round-robin order, avoiding `last` if possible. If all configured endpoints are down,
+   * for example because those nodes left the cluster, falls back to an endpoint that direct routing discovered. Returns undefined
+   * if no endpoint is connected.
    */
   next(last?: Endpoint): Endpoint | undefined {
     let again: Endpoint | undefined;
@@ -232,7 +236,7 @@ export class Endpoints {
     }
   }
 
-  /** Returns why each endpoint in the rotation is unreachable. Concurrent callers share one result. */
+  /** Returns why each configured endpoint is unreachable. Concurrent callers share one result. */
   problems(): Promise<readonly ConnectionProblem[]> {
     this.#problems ??= Promise.all(this.#rotation.map((endpoint) => endpoint.problem())).finally(() => {
       this.#problems = undefined;

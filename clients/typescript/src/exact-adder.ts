@@ -14,11 +14,11 @@ export interface CounterField {
   valueAfter(updated: Pick<UpdateResponse, 'value'>): Promise<MergedValue>;
 }
 
-/** This writer's row in the counter. */
+/** The counter keeps one running total for each writer. A row is the client's record of its own total. */
 interface Row {
   readonly writerId: Uint8Array;
   sequence: number;
-  /** The total that is known to be counted. */
+  /** The total that the server is known to have counted. */
   total: bigint;
   /** True if a failed call may have added to the total. The next successful call overwrites that amount. */
   isUncertain: boolean;
@@ -53,7 +53,7 @@ export class ExactAdder {
         if (failure?.outcome !== 'NOT_APPLIED') row.isUncertain = true;
         if (failure?.reason !== 'WRITER_EXPIRED') throw error;
         this.#row = undefined;
-        // A new row can't undo an amount that may have been counted, so report the error to the caller.
+        // A failed addition may have been counted in the expired row. A new row can't undo that addition, so report the error.
         if (isNew || row.isUncertain) throw error;
       }
     }
@@ -61,7 +61,8 @@ export class ExactAdder {
 
   async #present(amount: bigint): Promise<Row> {
     if (this.#row !== undefined && !isInt64(this.#row.total + amount)) {
-      // The total would overflow 64 bits, so start a new row. First undo any uncertain amount, which the new row couldn't do.
+      // The total would overflow 64 bits, so start a new row. First undo any failed addition that may have been counted, because
+      // the new row can't correct the old row's total.
       if (this.#row.isUncertain) await this.#count(0n);
       this.#row = undefined;
     }

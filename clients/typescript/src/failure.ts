@@ -82,7 +82,7 @@ export function failureOfMismatch({ message, context }: TypeMismatch, endpoint: 
     message,
     detail: ErrorDetail.create({
       reason: ErrorReason.ERROR_REASON_TYPE_MISMATCH,
-      // A write returns the stored state only if it was rejected.
+      // The response to a write includes the stored state only if the write was rejected.
       writeOutcome: WireOutcome.WRITE_OUTCOME_NOT_APPLIED,
       safeToRetry: true,
       context,
@@ -160,8 +160,9 @@ export function outdatedToken(endpoint: string): Failure {
 }
 
 /**
- * Reports whether a node ended a stream because the stream's token expired. If the stream delivered a message, the token was once
- * valid, so the stream is reopened with the current token. A rejection before the first message is a permanent failure.
+ * Reports whether a node ended a stream because the stream's access token expired. If the stream has delivered a message, its token
+ * must have been valid at first, so the caller can reopen the stream with the current token. If the node rejected the token before
+ * the first message, the failure is permanent.
  */
 export function isExpiredStream(failure: Failure, hasDelivered: boolean): boolean {
   return hasDelivered && failure.code === 'UNAUTHENTICATED';
@@ -193,7 +194,7 @@ export function cancelled(reason: unknown, sent: Sent): Failure {
   };
 }
 
-/** `what` was closed before the operation began. */
+/** Builds the failure for an operation that began after the client or pipeline was closed. `what` names the closed object. */
 export function alreadyClosed(what: string): Failure {
   return {
     code: 'FAILED_PRECONDITION',
@@ -206,7 +207,7 @@ export function alreadyClosed(what: string): Failure {
   };
 }
 
-/** Whether an attempt may have reached a node, and its endpoint. */
+/** Records whether an attempt may have reached a node, and which endpoint the attempt used. */
 export interface Sent {
   readonly isSent: boolean;
   readonly endpoint: string | undefined;

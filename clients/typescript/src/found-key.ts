@@ -38,7 +38,7 @@ export class FoundKey {
   }
 }
 
-/** The state of a key that holds a CRDT. Reading it with `counter`, `set` and so on returns the same value. */
+/** The state of a key that holds a CRDT. It has the same value that methods such as `counter` and `set` read. */
 export interface Merged {
   readonly state: 'merged';
   /** The raw value, for example `merged.count`. See `kindred-db-client/stubs/types` for its fields. */
@@ -62,7 +62,8 @@ export function keyStateOf(response: GetResponse): KeyState {
 
 /** `name` is a bucket or `bucket/group`. */
 export function wireRange(name: string, { prefix = '', start = '', end = '' }: KeyRange): WireKeyRange {
-  // An empty group selects only ungrouped keys. Otherwise, grouped keys would be yielded without their group's name.
+  // Without a group, send an empty one, which selects only ungrouped keys. If the range included grouped keys, they would be
+  // yielded without their group's name.
   const { bucket, group = new Uint8Array() } = placeOf(name);
   return { bucket, group, prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
 }

@@ -1,9 +1,9 @@
 /**
  * The lease protocol behind locks: how to acquire a key that expires, and how to keep it alive. `kindred lock` runs this module on
- * its own transport, so it must not import gRPC or generated code.
+ * its own transport, so the module must not import gRPC or generated code.
  *
- * Only the holder's monotonic clock matters. The holder counts `ttlMs` from when it sent its last successful write. The key expires
- * later than that, because the servers count from when the write arrived.
+ * The holder relies only on its own monotonic clock. It considers the lease valid for `ttlMs` after it sent its last successful
+ * write. The key expires later than the lease, because the servers start the TTL only when that write arrives.
  */
 
 import { backoffMs } from './backoff.ts';
@@ -24,8 +24,8 @@ export interface LeaseKey<Failure extends LeaseFailure> {
   /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
   put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
   /**
-   * Extends the key's lifetime. `renewal` is omitted while the lease is being acquired, which is the only time this method may
-   * throw.
+   * Extends the key's lifetime. The caller omits `renewal` while it is acquiring the lease. This method may throw only if `renewal`
+   * is omitted.
    */
   touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
   /** Reports whether the failed write may have been applied. */
@@ -39,13 +39,15 @@ export interface AcquireOptions<Failure> {
   /** How long to keep trying. */
   readonly waitMs: number;
   readonly signal?: AbortSignal | undefined;
-  /** If the put was slow, renews the lease before returning it. Use this if the caller needs most of the TTL to remain. */
+  /**
+   * If true, a lease whose put was slow is renewed before it is returned. Use this if the caller needs most of the TTL to remain.
+   */
   readonly renewsSlowPut?: boolean;
-  /** Called on the first of a series of transient failures, unless the wait is over. */
+  /** Called when transient failures begin, once for each series of failures. It isn't called if `waitMs` has already elapsed. */
   readonly onFailing?: (failure: Failure) => void;
 }
 
-/** The wait ended without the lease. */
+/** The result when the caller stopped waiting before the lease was acquired. */
 export interface NotAcquired<Failure> {
   /** Why the last try failed. Undefined if another client held the key. */
   readonly failure: Failure | undefined;
@@ -70,7 +72,7 @@ export class Lease {
     this.#renewedMs = sentMs;
   }
 
-  /** When the lease ends unless it is renewed, on the `performance.now()` clock. */
+  /** The time at which the lease expires unless it is renewed, as a `performance.now()` timestamp. */
   get expiresAtMs(): number {
     return this.#renewedMs + this.ttlMs;
   }

@@ -52,7 +52,7 @@ export class Lock {
     return this.#ended.signal;
   }
 
-  /** True if no other client can hold the lock at this moment. */
+  /** True if this client definitely still holds the lock, so that no other client can hold it. */
   get isHeld(): boolean {
     return !this.signal.aborted && performance.now() < this.#lease.expiresAtMs;
   }

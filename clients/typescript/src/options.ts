@@ -61,7 +61,7 @@ export interface ReadOptions {
   readonly consistency?: ConsistencyLevel | undefined;
   /** The number of replicas that must respond, from 1 to N. */
   readonly replicas?: number | undefined;
-  /** The result must include everything that this context covers. Otherwise, the read fails with CONTEXT_NOT_REACHED. */
+  /** The result must include every write that this context covers. Otherwise, the read fails with CONTEXT_NOT_REACHED. */
   readonly minContext?: Context | undefined;
   readonly onConflict?: ConflictMode | undefined;
   /** Omits the data of values from the result. */

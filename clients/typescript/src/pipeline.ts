@@ -42,8 +42,8 @@ const IN_FLIGHT_DEFAULT = 1024;
 /** How long to wait for nodes to end their streams. A node with no pending operations ends its stream immediately. */
 const END_MS_MAX = 1000;
 /**
- * The largest value to send. The server rejects a value above 1 MiB individually, but ends the whole stream if a message exceeds 4
- * MiB.
+ * The largest value that the pipeline sends. If a value exceeds 1 MiB, the server rejects only that operation. But if a message
+ * exceeds 4 MiB, the server ends the whole stream.
  */
 const VALUE_BYTES_MAX = 3 * 1024 * 1024;
 
@@ -63,7 +63,7 @@ export class Pipeline {
   readonly #inFlight = new Set<DispatchedOperation>();
   /** Operations over the in-flight limit, in call order. */
   readonly #waiting = new Set<DispatchedOperation>();
-  /** The endpoint for this event-loop iteration, so that its operations form one message. */
+  /** The endpoint that receives all operations of the current event-loop iteration, so that they can be sent as one message. */
   #current: Endpoint | undefined;
   /** Cancels the streams. */
   readonly #cancelling = new AbortController();
@@ -236,7 +236,8 @@ export class Pipeline {
     try {
       this.#streamTo(endpoint).add(operation);
     } catch (error) {
-      // Fail asynchronously. Completing an operation starts the next one, which would also fail here and recurse.
+      // Report the failure asynchronously to avoid deep recursion. Completing an operation starts the next one, which would fail
+      // here too.
       queueMicrotask(() => operation.failed(failureOfCall(error, undefined, endpoint.address), endpoint));
     }
   }

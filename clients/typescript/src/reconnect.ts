@@ -15,9 +15,11 @@ export interface ResumableStream<Message, Failure> {
 }
 
 /**
- * Yields the messages of successive calls. Returns the last failure if it is permanent, or if no message arrives within `timeoutMs`
- * of an interruption. `failures` counts the calls since the last message. Aborting `signal` only cuts the backoff short, so `open`
- * must then report a permanent failure.
+ * Yields a stream's messages, and reopens the stream after each interruption. Gives up if a failure is permanent, or if no message
+ * arrives within `timeoutMs` of an interruption. It then returns the last failure, and the number of calls that have failed since
+ * the last message.
+ *
+ * Aborting `signal` skips the backoff but doesn't end the loop. To end it, `stream.open` must return a permanent failure.
  */
 export async function* reconnecting<Message, Failure>(
   stream: ResumableStream<Message, Failure>,
@@ -28,7 +30,8 @@ export async function* reconnecting<Message, Failure>(
   let giveUpMs = performance.now() + timeoutMs;
   for (;;) {
     let failure!: Failure;
-    // `for await` closes the call when the consumer exits its loop, but discards the return value, so this wrapper captures it.
+    // `for await` closes the call when the consumer exits its loop, but it discards a generator's return value. This wrapper saves
+    // that value in `failure`.
     async function* call(): AsyncGenerator<Message, void, undefined> {
       failure = yield* stream.open(giveUpMs - performance.now());
     }

@@ -142,7 +142,10 @@ export class Requests {
     return wireReadOptions(withDefaults(this.#read, options));
   }
 
-  /** Builds the read options of a scan. Only the default level applies, because the other defaults are meant for single keys. */
+  /**
+   * Builds the read options of a scan. Of the client's read defaults, only the consistency level applies, because the others are
+   * meant for single keys.
+   */
   scanOptions(options: ReadOptions): WireReadOptions {
     const { consistency, replicas } = withDefaults(this.#read, options);
     return wireReadOptions({ ...options, consistency, replicas, minContext: undefined, fallback: undefined });
@@ -154,8 +157,8 @@ export class Requests {
 }
 
 /**
- * Flags the request as a retry if an earlier attempt may have been applied. A server that has forgotten that attempt must not treat
- * the request as new.
+ * Flags the request as a retry if an earlier attempt may have been applied. The flag stops a server that has forgotten the earlier
+ * attempt from treating the request as new.
  */
 export function asSent<Request extends { readonly options?: WireWriteOptions | undefined }>(
   request: Request,
@@ -194,7 +197,7 @@ export function newRequestId(): Uint8Array {
   return randomFillSync(new Uint8Array(REQUEST_ID_BYTES));
 }
 
-/** Fills in omitted or undefined options. Setting either `consistency` or `replicas` overrides both defaults. */
+/** Fills in omitted or undefined options. If the caller sets `consistency` or `replicas`, the defaults for both are ignored. */
 function withDefaults<Options extends ReadOptions | WriteOptions>(
   defaults: Options,
   options: Options,

@@ -88,8 +88,8 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 
   /**
-   * A token that resumes the scan on any node, after the keys that the loop has processed. Some keys may be repeated, because the
-   * server sends one token for many keys. No key is repeated if the scan stopped at its `limit`.
+   * A token that resumes the scan on any node, starting where your loop left off. The server sends only one token for many keys, so
+   * a resumed scan may repeat some keys. If the scan stopped at its `limit`, no key is repeated.
    */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);

@@ -27,8 +27,8 @@ import { resolvedOrAborted } from './waiting.ts';
 /** Options for a session. */
 export interface SessionOptions {
   /**
-   * The maximum number of keys to remember. The least recently used key is evicted first. After that, a read of the key may return
-   * an older state, and a write has no context. Default: 10,000.
+   * The maximum number of keys to remember. The least recently used key is evicted first. Once a key is evicted, a read of it may
+   * return an older state than the session has seen, and a write to it is sent without a context. Default: 10,000.
    */
   readonly keysMax?: number | undefined;
 }
@@ -131,7 +131,7 @@ export class Session {
         throw error;
       }
     })();
-    // Also wait for `before`, because an operation that times out in the queue ends before its predecessors.
+    // The next operation must also wait for `before`, because this one can time out while earlier operations are still running.
     const tail = Promise.allSettled([before, running]).then(() => {
       if (this.#tails.get(name) === tail) this.#tails.delete(name);
     });

@@ -2,9 +2,9 @@
  * The read-modify-write loop: read the key, resolve its siblings, apply the change, write with the context, and resolve again if
  * another write was concurrent.
  *
- * Concurrent updates of one key cooperate. An update whose version is still stored merges the siblings. An update returns as soon
- * as another writer has seen its version, because that writer has merged the version. As a result, at least one update always
- * finishes, and the last one leaves a single version.
+ * Concurrent updates to one key cooperate. After its write, each update keeps merging the siblings for as long as its own version
+ * is among them. It returns as soon as another writer has seen that version, because the other writer has then merged it. As a
+ * result, at least one update always finishes, and the last update to finish leaves a single version.
  */
 
 import { raceBackoffMs } from './backoff.ts';
@@ -55,8 +55,8 @@ export interface UpdateResult {
   readonly value: Value | undefined;
   readonly context: Context;
   /**
-   * The number of versions that the key held, or 0 if unknown. It is above 1 if there is no resolver, if other updates are still
-   * merging, or if the timeout elapsed. After a timeout, the next update merges the siblings.
+   * The number of versions that the key held when the update returned, or 0 if unknown. The number can exceed 1 if there is no
+   * resolver, if other updates are still merging, or if the timeout elapsed. After a timeout, the next update merges the siblings.
    */
   readonly versionsHeld: number;
 }
@@ -128,7 +128,9 @@ class Update {
     }
   }
 
-  /** Resolves the siblings of our write. Stops once another writer has seen our version, because that writer takes over. */
+  /**
+   * Merges our write with its siblings. Stops once another writer has seen our version, because that writer takes over the merge.
+   */
   async #resolveSiblings(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
@@ -191,8 +193,8 @@ class Update {
   }
 
   /**
-   * Builds the error for an update that lost every race. It carries the context of the read, because the context in the server's
-   * error may cover versions that this client hasn't seen.
+   * Builds the error for an update that lost every race. The error carries the context of the update's read, because the context in
+   * the server's error may cover versions that this client hasn't seen.
    */
   #lost(found: GetResult, cause: unknown): ConflictError {
     const attempts = this.#attempts;

@@ -30,7 +30,7 @@ export interface ValueVersion extends Written {
   readonly value: Value;
 }
 
-/** A delete that was concurrent with other writes, or an expired value. */
+/** A version without a value. It is either a deletion that was concurrent with other writes, or a value that has expired. */
 export interface DeletedVersion extends Written {
   readonly kind: 'deleted';
 }

@@ -50,10 +50,10 @@ export class KeyChange extends FoundKey {
  * An event of a watch.
  *
  * - `change`: a key has changed.
- * - `gap`: earlier changes may be missing. With `includeCurrent`, the watch then redelivers every existing key, and any key that
- *   isn't redelivered before `synced` is gone. Without `includeCurrent`, reread the keys after `synced`.
- * - `synced`: sent once after the start and after every gap. Any earlier write that wasn't delivered is visible to every read at
- *   QUORUM.
+ * - `gap`: the watch may have missed changes. With `includeCurrent`, the watch then redelivers every existing key. A key that
+ *   isn't redelivered before `synced` no longer exists. Without `includeCurrent`, reread the keys after `synced`.
+ * - `synced`: sent once when the watch has started, and once after each gap. If a write happened before this event and the watch
+ *   didn't deliver it, every read at QUORUM sees that write.
  */
 export type WatchEvent = KeyChange | { readonly kind: 'gap' } | { readonly kind: 'synced' };
 
@@ -80,16 +80,14 @@ export class Watch implements AsyncIterable<WatchEvent> {
     }));
   }
 
-  /**
-   * A token that resumes the watch on any node, after the events that the loop has processed. The last few events may be repeated.
-   */
+  /** A token that resumes the watch on any node, starting where your loop left off. The last few events may be repeated. */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);
   }
 
   /**
-   * The time up to which the watch is complete: every write that any replica had accepted by then has been delivered. It usually
-   * lags the current time by 10 to 20 seconds. Undefined if not yet known.
+   * The time up to which the watch is complete. The watch has delivered every write that any replica accepted before this time. The
+   * value usually lags the current time by 10 to 20 seconds. Undefined if not yet known.
    */
   get completeUntil(): Date | undefined {
     return this.#completeUntil;

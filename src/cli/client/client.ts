@@ -116,8 +116,8 @@ export class ClusterClient {
   }
 
   /**
-   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. If any attempt may
-   * have been applied, a failure has an unknown outcome regardless of later attempts.
+   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. If all attempts fail
+   * and any of them may have been applied, the reported outcome is unknown.
    */
   async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
     return this.#attempt(true, ask);
@@ -229,7 +229,8 @@ export class ClusterClient {
           failure.reason === 'CONNECTION' &&
           !failure.isMistake;
         if (!saysLess || failure.outcome === 'unknown') last = failure;
-        // A node also reports overload when it can't load the identity provider's keys.
+        // Try the next node after an overload error too. A node also returns that error if it can't load the identity provider's
+        // keys.
         const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
         if (!mayWorkElsewhere || (isOnce && error.outcome === 'unknown')) break;
         if (error.outcome === 'unknown') mayHaveHappened = true;

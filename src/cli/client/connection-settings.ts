@@ -67,7 +67,7 @@ export async function connectionSettings(
     ]),
   ) as Pick<TargetFlags, (typeof fileNames)[number]>;
   const token = flags.token ?? (usesEnvironment ? said('KINDRED_TOKEN') : undefined);
-  // A token identifies the caller rather than the cluster, so it doesn't disable the default cluster.
+  // The default cluster applies if no endpoint or TLS file is given. A token doesn't count, because it only identifies the caller.
   const saysNothing =
     flags.endpoint.length === 0 &&
     endpoint === undefined &&

@@ -24,9 +24,9 @@ export class CallFailure extends Error {
   readonly outcome: Outcome;
   readonly endpoint: string;
   readonly detail: ErrorDetail | undefined;
-  /** The environment variable of the HTTP proxy that carried the call. Undefined if a node responded or there was no proxy. */
+  /** The environment variable that configured the call's HTTP proxy. Undefined if a node responded or there was no proxy. */
   readonly proxyVariable: string | undefined;
-  /** The node rejected the token, but the token file has been rotated since the call began. */
+  /** True if the node rejected the token and the token file has been rotated since the call began. */
   hasNewToken = false;
 
   constructor(
@@ -88,7 +88,8 @@ export function callFailure(
   const { code, message, proxy } = error;
   const detail = detailOf(error.status);
   if (detail !== undefined) return detailed(message, code, detail, call.endpoint, error);
-  // gRPC rejected the request before the node saw it. But if the message names our own size limit, the response was too large.
+  // Detect a request that gRPC rejected as too large before the node saw it. An oversized response causes the same error, but its
+  // message then names this client's own size limit.
   const tooLarge =
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&
@@ -139,7 +140,7 @@ function detailOf(bytes: Uint8Array | undefined): ErrorDetail | undefined {
     const packed = Status.decode(bytes).details.find((detail) => detail.typeUrl === ERROR_DETAIL_TYPE);
     return packed === undefined ? undefined : ErrorDetail.decode(packed.value);
   } catch {
-    // Without the detail, the code alone decides the outcome, which is the conservative choice.
+    // Ignore a detail that can't be decoded. The outcome then depends only on the status code, which is the conservative choice.
     return undefined;
   }
 }

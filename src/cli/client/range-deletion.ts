@@ -32,7 +32,7 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   run.whenUnknown = 'run the command again; the node rejects it while the first deletion is still running';
   const request = requestOf(flags);
   let endpoint = '';
-  // Failover could start a second deletion, and Ctrl-C would leave the first one running.
+  // Don't fail over after sending: another node would start a second deletion, and Ctrl-C would cancel only that one.
   const { operation } = await client.writeOnce((node) => {
     endpoint = node.endpoint;
     return node.call(OperationServiceDefinition, 'startDelete', request);

@@ -15,7 +15,7 @@ interface ResumeOptions<Message> {
   /** Starts a call that continues after the last message. */
   open(endpoint: string): AsyncIterable<Message>;
   isTransient(failure: CallFailure): boolean;
-  /** Retries even if no endpoint accepts the initial call. By default, that is a permanent failure. */
+  /** True to keep retrying if no endpoint accepts the initial call. By default, the stream fails in that case. */
   readonly waitsForFirst?: boolean;
 }
 

@@ -299,7 +299,8 @@ export function changeAccess(run: CommandRun, change: Change, done: string): Pro
 const attemptsMax = 20;
 
 /**
- * Applies a change. If a concurrent change wins, prepares this one again so that it can't restore a setting that was just removed.
+ * Applies a change. If another client changes the access rules first, calls `prepare` again and retries. Otherwise, a change that
+ * was based on the old rules could restore a setting that the other client just removed.
  */
 async function applyChange(run: CommandRun, prepare: () => Promise<PreparedChange>): Promise<void> {
   const { client, flags, terminal } = run;

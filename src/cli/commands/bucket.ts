@@ -27,7 +27,9 @@ interface UpdateFlags extends SettingFlags {
   readonly watch?: boolean;
 }
 
-/** Guards against a server that never stops paging. One page holds 1,000 buckets, which is the most that a cluster can have. */
+/**
+ * Guards against a server that returns pages forever. One page is normally enough, because it fits the maximum of 1,000 buckets.
+ */
 const PAGES_MAX = 10;
 
 export function addBucketCommands(program: Command, context: CommandContext): void {

@@ -53,7 +53,7 @@ async function measureDivergence(run: CommandRun<DivergenceFlags>, bucket = ''):
   for (const one of responses)
     if (one.kind === 'failure' && one.failure.reason === 'BUCKET_UNKNOWN') throw one.failure;
   run.print({ nodes: responses.map(responseJson) }, divergenceText(responses));
-  // A script that waits until no key differs must not stop while some keys could not be compared.
+  // Fail if any key could not be compared. Otherwise, a script that waits for the replicas to converge could stop too early.
   const all = responses.every((one) => one.kind === 'answer' && one.response.unknown === 0);
   return all ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }

@@ -156,7 +156,7 @@ async function prepare(
     );
 }
 
-/** Ordinary buckets keep tombstones for slightly longer than this. */
+/** One day. Buckets that aren't linearizable keep tombstones for slightly longer than this. */
 const dayMs = 24 * 3_600_000;
 
 /** A conflict policy can't be changed later, so check it before restoring anything. Throws UsageError. */

@@ -92,7 +92,7 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
   for await (const message of resumedScan(client, request, interrupted)) {
     const { fraction = 0, rows = 0 } = message.progress ?? {};
     done = message.done;
-    // A count includes the keys before the resume token.
+    // For a resumed `count`, the server's total already includes the keys that the earlier run counted.
     keys = name === 'count' ? rows : keys + message.rows.length;
     if (message.rows.length > 0) terminal.out(message.rows.map((row) => `${lines.format(row)}\n`).join(''));
     if (showsProgress) run.progress.show(() => `${percentText(fraction)}  ${grouped(rows)} keys`);

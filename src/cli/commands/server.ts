@@ -159,8 +159,8 @@ function nextEnding(log: Logger, exitWithParent: boolean): Promise<Ending> {
   let signals = 0;
   onStopSignal((signal) => {
     signals++;
-    // Under systemd, a child gets two signals: one from systemd and one from its parent. So a child ignores the second signal, and
-    // the parent uses SIGKILL to force a stop.
+    // Under systemd, a node started with --nodes gets two signals: one from systemd and one from its parent process. Such a node
+    // ignores the second signal. To force it to stop, the parent uses SIGKILL.
     if (signals > 1 && !exitWithParent) {
       log.warn(
         { signal },

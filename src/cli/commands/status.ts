@@ -189,7 +189,7 @@ function hintsText({ gauges }: NodeReport): string {
   return pending === 0 ? '0' : `${pending} (${bytesText(gauges['hint_bytes'] ?? 0)})`;
 }
 
-/** Returns the time since the last anti-entropy exchange with the least recently synced peer. */
+/** Returns how long ago the node ran anti-entropy with the peer that has gone the longest without it. */
 function comparedText({ gauges }: NodeReport): string {
   const intervalMs = gauges['comparison_interval_ms'];
   const oldestMs = gauges['comparison_oldest_ms'];
@@ -198,7 +198,10 @@ function comparedText({ gauges }: NodeReport): string {
   return intervalMs === undefined ? '-' : 'not yet';
 }
 
-/** Returns a line for each node that some peers don't see as up. The line lists those peers and the reason that the first gave. */
+/**
+ * Returns a line for each node that some peers consider suspect or failed. The line lists those peers, and the reason that the
+ * first of them gave.
+ */
 function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
   return nodes.flatMap(({ id }) => {
     const states = new Map<string, { readonly reason: string; readonly seenBy: string[] }>();

@@ -66,7 +66,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   for await (const whole of messages) {
     const changes = whole.changes.slice(0, left);
     left -= changes.length;
-    // If the message is truncated, keep the previous token, so that a resumed watch receives the remaining changes.
+    // If --count cuts off some of the message's changes, keep the previous token so that a resumed watch receives them.
     const message =
       changes.length === whole.changes.length
         ? whole

@@ -184,7 +184,7 @@ export class DevCluster {
   }
 }
 
-/** Drops the `KINDRED_` variables that are meant for the user's own nodes. Log, timeout and limit settings are kept. */
+/** Returns the environment for a node. It omits all `KINDRED_` variables except for log, timeout and limit settings. */
 export function childEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
 ): Record<string, string | undefined> {

@@ -42,7 +42,10 @@ export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificate
   return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
 }
 
-/** Returns the exit code of `dev` after its nodes exit unexpectedly. A node that was stopped externally exits with 0. */
+/**
+ * Returns the exit code of `dev` after a node exits unexpectedly. The result is nonzero even if the node exited with 0, as it does
+ * when another process stops it.
+ */
 function unexpectedExitCode(exitCode: number | undefined): number {
   return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
 }
@@ -189,8 +192,9 @@ class DevSession {
   private async startNode(id: string): Promise<void> {
     if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
     await this.certificates?.issue(id);
-    // A founding node that is given seeds takes the members and buckets from its stored map, and doesn't warn if they differ from
-    // its flags. That warning is useful only if the user has set those flags.
+    // Seeds make a founding node take the members and buckets from its stored cluster map, without warning that they differ from
+    // its flags. The warning is useful only if the user set the members, buckets or cluster settings, so omit the seeds in that
+    // case.
     const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
     const joins =
       numberOf(id) > this.flags.nodes ||
@@ -238,14 +242,14 @@ class DevSession {
       this.say(colors.red(`all nodes have ended`));
       if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
     } else if (!this.announced && exitCode !== SERVER_EXIT.ok) {
-      // If a node can't start, the user has to fix it. Exit code 0 isn't a failure: it means that an interrupted removal has
-      // finished.
+      // A node failed during startup, so stop the cluster and let the user fix the problem. Exit code 0 is excluded, because it
+      // means that the node has finished leaving the cluster after an earlier run was interrupted.
       this.stop(unexpectedExitCode(exitCode));
     }
   }
 
   private afterDeath(id: string, exitCode: number | undefined): string {
-    // The prompt did not stop this node.
+    // The exit was unexpected, so code 0 can't be the result of a command typed at the prompt.
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
     if (!this.takesCommands) return 'it is not restarted automatically';
     const again = `to restart it, type: start ${id}`;

@@ -48,7 +48,7 @@ export class MemberChanges {
     }
   }
 
-  /** A stopped node is treated as permanently lost. */
+  /** Returns the IDs to declare permanently lost: `id` if that node is stopped, and none otherwise. */
   #lost(id: string): string[] {
     return this.#parts.cluster.state(id) === 'stopped' ? [id] : [];
   }
@@ -85,7 +85,7 @@ export class MemberChanges {
     await this.#parts.client.withClient(async (client) => {
       const request = PlanChangeRequest.fromPartial(wanted);
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
-      if (plan === undefined) throw new Error('assertion failed: the response has a plan');
+      if (plan === undefined) throw new Error('assertion failed: the response has no plan');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
       const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
       let told = { mapNumber: 0, atMs: 0 };

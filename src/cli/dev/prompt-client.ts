@@ -19,7 +19,7 @@ export interface PromptClientParts {
   /** The client addresses of the nodes that are ready. */
   readonly endpoints: () => readonly string[];
   readonly write: (text: string) => void;
-  /** Resolves when the reader has caught up with `write`. */
+  /** Resolves when all output passed to `write` has been flushed. */
   readonly drained: () => Promise<void>;
 }
 
@@ -54,7 +54,7 @@ export class PromptClient {
       out: print,
       outTaken: () => written,
       err: print,
-      // Values share their stream with the log, so they must end with a line break and never contain raw bytes.
+      // Values are printed on the same stream as the log, so they must end with a line break and never contain raw bytes.
       outIsTerminal: true,
       errIsTerminal: false,
       columns: terminal.outIsTerminal ? terminal.columns : Number.POSITIVE_INFINITY,

@@ -16,7 +16,7 @@ import { IdentityError, readIdentity } from '../../storage/stores/identity-forma
 import { isDevNode } from './port-plan.ts';
 
 export interface StoredNode {
-  /** Undefined until the first change of members, buckets or access rules. */
+  /** The stored cluster map. Undefined until the first change to the members, buckets or access rules. */
   readonly map: ClusterMap | undefined;
   readonly replicaId: number;
   readonly formerReplicaId: number;

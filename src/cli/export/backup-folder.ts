@@ -38,10 +38,11 @@ export interface BackupManifest {
   readonly finished: string | null;
   /** The output of `kindred cluster export`. */
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
-  /** The version of a cluster map at least as new as `configuration`. */
+  /** The cluster map version, read after `configuration`. That map is therefore at least as new as `configuration`. */
   readonly mapNumber?: number;
   /**
-   * A recent revision of the source cluster. A restore advances linearizable keys past it. Absent in backups from release 0.2.0.
+   * A revision that the source cluster had reached at the time of the backup. A restore makes the target cluster assign higher
+   * revisions to linearizable keys. Absent in backups from release 0.2.0.
    */
   readonly recentRevision?: number;
   /** Roles, identities and quotas, without tokens. Null if the caller lacked permission to read them. */

@@ -43,7 +43,7 @@ export async function openBackup(
   const { text, mapNumber, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
     const { configuration, recentRevision = 0 } = exported;
-    // Fetch the map version second, so that no exported bucket is newer than that map.
+    // Fetch the map version after the configuration, so that no exported bucket is newer than that version.
     const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
     return { text: configuration, recentRevision, mapNumber: topology?.epoch ?? 0 };
   });
@@ -84,7 +84,7 @@ export async function openBackup(
     buckets,
   };
   await writeManifest(directory, manifest);
-  // If a bucket really was re-created, these files may be the only copy of its old keys.
+  // Move the obsolete files instead of deleting them. If a bucket was re-created, they may be the only copy of its old keys.
   const earlier = join(directory, `${earlierPrefix}${found?.mapNumber ?? 0}`);
   if (obsolete.length > 0) await mkdir(earlier, { recursive: true });
   for (const { name } of obsolete) await rename(join(directory, name), join(earlier, name));
@@ -150,7 +150,9 @@ export async function runBackup(
   return manifest;
 }
 
-/** Writes a bucket's next file. An interrupted file is still a valid export, and the next file resumes after it. */
+/**
+ * Writes a bucket's next file. If the backup is interrupted, the file is still a valid export, and the next file continues from it.
+ */
 async function writeFile(
   client: ClusterClient,
   directory: string,

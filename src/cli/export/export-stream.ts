@@ -32,7 +32,7 @@ const resultsTag = 10;
 const idTag = 8;
 const putTag = 34;
 const wireType = 7;
-/** The gRPC status code. */
+/** The gRPC status code UNAUTHENTICATED. */
 const unauthenticated = 16;
 
 /** A machine that has disappeared neither rejects nor closes connections, so only a timeout can detect the failure. */
@@ -60,7 +60,7 @@ const pipelineService = {
 
 /**
  * Exports a range through any endpoint, and fails over to the next one if a node fails. Ends early without an error when `stop` is
- * aborted. See `isOutdated` for `mapNumber`. Throws CallFailure.
+ * aborted. `mapNumber` is a cluster map version that includes the bucket (see `isOutdated`). Throws CallFailure.
  */
 export async function* exportRange(
   client: ClusterClient,
@@ -126,7 +126,10 @@ export class ExportNode {
     return this.#untilNewToken(responses, ({ results }) => results);
   }
 
-  /** When the token expires, the node keeps the stream open and rejects each item. Only a new stream can send the new token. */
+  /**
+   * Yields responses, but throws if an item is rejected as unauthenticated and a new token is available. When a token expires, the
+   * node keeps the stream open and rejects each item. The caller must open a new stream to send the new token.
+   */
   async *#untilNewToken<Response>(
     responses: AsyncIterable<Response>,
     itemsOf: (response: Response) => readonly { readonly status: ItemStatus | undefined }[],
@@ -145,7 +148,7 @@ export class ExportNode {
   }
 }
 
-/** Gives a connection failure an unknown outcome, because earlier streams of the import may have written records. */
+/** Rethrows the error. A connection failure gets an unknown outcome, because earlier streams may have imported records. */
 function rethrowAsUnknown(error: unknown): never {
   throw error instanceof CallFailure && error.reason === 'CONNECTION' ? error.afterUnknown() : error;
 }
@@ -195,7 +198,8 @@ function resultsOf(bytes: Uint8Array): PipelineResponse {
     }
     const length = reader.uint32();
     const start = reader.pos;
-    // The ID is the first field unless it is 0, and a status would be encoded before the put response.
+    // Detect a successful put from its field order: the ID comes first, directly followed by the put response. A failure has a
+    // status between the two, and an ID of 0 isn't encoded at all.
     const id = length > 0 && reader.uint32() === idTag ? reader.uint32() : undefined;
     const isPut = id !== undefined && bytes[reader.pos] === putTag;
     reader.pos = start + length;

@@ -34,7 +34,7 @@ interface EncodedRecord extends Pick<RecordLine, 'place'> {
 /** A batch of records, or a single large record. */
 interface Chunk {
   readonly number: number;
-  /** The chunk's original line count. */
+  /** The number of input lines in the chunk. It stays the same if only some of the records are requeued. */
   readonly lines: number;
   readonly records: readonly EncodedRecord[];
 }
@@ -54,7 +54,7 @@ interface Sending {
 
 const chunkRecordsMax = 500;
 const chunkBytes = 512 * 1024;
-/** A larger record is sent in pieces of this size. */
+/** The size of the pieces in which a large record is sent. A record up to this size is sent whole. */
 const pieceBytes = 3 * 1024 * 1024;
 /** The maximum number of unacknowledged messages. With two, the node processes one while the next is in flight. */
 const unansweredMax = 2;
@@ -75,7 +75,7 @@ export class ImportRun {
   readonly #waiting: Chunk[] = [];
   /** The line counts of chunks that finished out of order, by chunk number. */
   readonly #doneAhead = new Map<number, number>();
-  /** Stops the wait for unresponsive nodes. Aborted when the import completes, or on an error that every node would return. */
+  /** Aborted when the import completes, or on an error that every node would return, to stop waiting for unresponsive nodes. */
   readonly #end = new AbortController();
   /** Combines `#end` with the caller's signal. */
   readonly #over: AbortSignal;
@@ -169,7 +169,7 @@ export class ImportRun {
     }
   }
 
-  /** Iteration starts only after the node has connected, so an unresponsive node doesn't hold on to any chunks. */
+  /** Yields a stream's messages. It starts only after the connection is up, so an unresponsive node doesn't tie up any chunks. */
   async *#messages(sending: Sending): AsyncGenerator<Uint8Array, void, undefined> {
     const { unanswered } = sending;
     for (let chunk = await this.#next(); chunk !== undefined; chunk = await this.#next()) {
@@ -192,8 +192,8 @@ export class ImportRun {
   }
 
   /**
-   * Records a chunk's results. Requeues the records that had a transient failure, and returns that failure. Throws a failure that
-   * would affect all records.
+   * Adds a chunk's results to the totals. Requeues the records that had a transient failure, and returns that failure. Throws if a
+   * failure would affect all records.
    */
   #take(
     chunk: Chunk,

@@ -6,7 +6,7 @@ import { createGunzip } from 'node:zlib';
 import { encodingOf } from '../../config/text-encoding.ts';
 import { UsageError } from '../output/terminal.ts';
 
-/** The maximum line length. It exceeds the largest record, which is four times 8 MiB, encoded in base64. */
+/** The maximum line length. It fits the largest possible record (four times 8 MiB), even after base64 encoding. */
 const lineBytesMax = 128 * 1024 * 1024;
 const lineFeed = 10;
 const carriageReturn = 13;

@@ -14,7 +14,7 @@ export interface PlannedBucket {
   readonly exists: boolean;
   /** The settings for a new bucket. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** The settings in the backup that differ from those that the bucket will have. */
+  /** The backup's value for each setting that will be different in the restored bucket. */
   readonly had: Readonly<Record<string, string>>;
 }
 

@@ -30,8 +30,8 @@ export interface WriteTarget {
   /** The TTL for entries that have no expiration time of their own. */
   readonly ttlMs: number | undefined;
   /**
-   * True if every write carries a request ID. Without one, a write whose outcome is unknown is retried by reading the key first, so
-   * that the retry supersedes the first attempt.
+   * True if every write carries a request ID. If false, the writer reads the key before it retries a write whose outcome is
+   * unknown. The retry uses the context of that read, so it supersedes the first attempt.
    */
   readonly hasRequestIds: boolean;
   /** A cluster map version that includes the bucket. */
@@ -40,27 +40,27 @@ export interface WriteTarget {
   readonly hash: Hash64;
 }
 
-/** `kept` means that the key already had a value, which wasn't replaced. A CallFailure applies only to this entry. */
+/** The result of one entry. `kept` means that the key kept its existing value. A CallFailure applies only to this entry. */
 export type WriteOutcome = 'written' | 'kept' | CallFailure;
 
 interface Write {
   readonly entry: Entry;
   readonly name: string;
-  /** The upper half of the key's token. */
+  /** The key's position on the hash ring: the upper 32 bits of its token. */
   readonly position: number;
   readonly onEnd: (outcome: WriteOutcome) => void;
   /** The next entry with the same key. */
   next: Write | undefined;
   requestId: Uint8Array | undefined;
   isInDoubt: boolean;
-  /** The context from the read that precedes a retry without a request ID. */
+  /** The context for a retry that has no request ID. It comes from reading the key just before the retry. */
   context: Uint8Array | undefined;
   isReading: boolean;
 }
 
 /** The maximum number of writes in flight. It is twice what a node processes at once, so that the node is never idle. */
 const sentMax = 2048;
-/** The maximum number of unfinished writes, sent or not. This is also the size of a sorted block. */
+/** The maximum number of unfinished writes, sent or not. It also limits the size of the blocks that `WriteQueue` sorts. */
 const openMax = 32 * 1024;
 const openBytesMax = 16 * 1024 * 1024;
 const messageOperationsMax = 512;
@@ -133,7 +133,7 @@ export class BulkWriter {
     return this.#inDoubt > 0;
   }
 
-  /** `name` identifies the key. The write is sent after the next call of `flush`. */
+  /** Queues a write, which is sent after the next call to `flush`. `name` is a string that uniquely identifies the key. */
   add(entry: Entry, name: string, onEnd: (outcome: WriteOutcome) => void): void {
     const { bucket, blind, hash } = this.#target;
     const { group, key } = entry;
@@ -141,8 +141,8 @@ export class BulkWriter {
     const write: Write = {
       entry,
       name,
-      // Writes that add siblings stay in file order. Otherwise, a resumed import would resend part of a block and create
-      // duplicates.
+      // Don't sort writes that add siblings. If they were sent out of file order, a resumed import would resend some rows that were
+      // already written, and create duplicate siblings.
       position: blind === BlindWrite.BLIND_WRITE_ADD_SIBLING ? 0 : tokenOf(hash, recordKey).high,
       onEnd,
       next: undefined,
@@ -279,7 +279,7 @@ export class BulkWriter {
     return { $case: 'put', value };
   }
 
-  /** Handles a result. Returns the failure if the write is still unfinished. */
+  /** Handles the result of a write. If the write failed in a way that isn't specific to its key, returns the failure. */
   #handle(write: Write, { status, result }: OperationResult, endpoint: string): CallFailure | undefined {
     if (status === undefined || status.code === 0) {
       if (result?.$case === 'get')

@@ -12,7 +12,7 @@ export interface CsvOptions {
   readonly headerLine: number | undefined;
   /** If false, double quotes are ordinary characters. */
   readonly hasQuotes: boolean;
-  /** The header has at least one of these columns. */
+  /** The possible names of the key column. A header must contain at least one of them. */
   readonly keyNames: readonly string[];
 }
 
@@ -83,7 +83,7 @@ class CellSplitter {
 class Columns {
   readonly names: string[] = [];
   readonly indexes = new Map<string, number>();
-  /** `,"name":` for each named column. */
+  /** For each named column, the text that precedes its value when a row is formatted as JSON, such as `,"name":`. */
   readonly prefixes: string[] = [];
   /** Columns with an empty header cell. Spreadsheets add them at the margins. */
   readonly unnamed: number[] = [];
@@ -189,7 +189,7 @@ export async function* csvRows(
 const repeatsHeader = 'the row repeats the header';
 
 function isSame(cells: readonly string[], header: readonly string[]): boolean {
-  // The byte order mark of a second file remains when two files are concatenated.
+  // If two files were concatenated, the second file's header may still start with a byte order mark.
   return cells.length > 1 && header.every((name, at) => cells[at] === name || cells[at] === `\ufeff${name}`);
 }
 

@@ -46,7 +46,7 @@ export async function importRecords(
     await importRun.run();
   } catch (error) {
     if (!(error instanceof IncompleteExport)) {
-      // A resumed import skips rejected records, so they must be reported now. With --json, the error document lists them.
+      // Report rejected records now, because a resumed import skips them. With --json, they are listed in the error output.
       printTotals(run, totals);
       printResumeCommand(run, totals, files);
       throw error;

@@ -19,7 +19,7 @@ import { writeTarget } from './write-target.ts';
 export interface RowSources {
   /** Empty for standard input. */
   readonly files: readonly string[];
-  /** The first file that isn't empty, which is already open, and its index in `files`. */
+  /** The first file that isn't empty. It is already open, and `firstIndex` is its index in `files`. */
   readonly first: Input;
   readonly firstIndex: number;
 }
@@ -28,7 +28,10 @@ export interface RowSources {
 const badRowsShown = 20;
 const previewRows = 3;
 const valueBytesMax = 1024 * 1024;
-/** After Ctrl-C, how long to keep writing the rows that were already read. The same limit then applies to the writes in flight. */
+/**
+ * After Ctrl-C, how long to keep sending the rows that were already read. The import then waits up to this long again for the
+ * writes in flight to complete.
+ */
 const drainMsMax = 3_000;
 
 /** Returns the exit code. Throws UsageError and CallFailure. */
@@ -140,7 +143,7 @@ async function readAll(
   }
 }
 
-/** Adjusts a failure's outcome. One failed write must not suggest that the earlier rows weren't written. */
+/** Makes a failure's outcome describe the whole import. It is never "not applied", because earlier rows may have been written. */
 function withOutcome(failure: CallFailure, hasUnknown: boolean): CallFailure {
   const outcome = hasUnknown ? 'unknown' : 'not-a-write';
   return new CallFailure({ ...failure, message: failure.message, outcome }, { cause: failure });

@@ -23,7 +23,10 @@ export interface Input {
 
 /** Format detection sees at least this many characters. */
 const headLength = 64 * 1024;
-/** The sample grows up to this size until the first line ends, to distinguish a long row from a one-line document. */
+/**
+ * If the first line is longer than `headLength`, format detection reads up to this many characters to find the end of the line.
+ * That lets it distinguish a long row from a document that has only one line.
+ */
 const longHeadLength = 4 * 1024 * 1024;
 const signatureBytes = 8;
 
@@ -92,7 +95,8 @@ async function* decode(
       line += countLineBreaks(decoded);
       return decoded;
     } catch (cause) {
-      // The search starts at 3 because the chunk may begin with the last bytes of a valid character.
+      // Find the line with the invalid bytes. Skip the first 3 characters, because the chunk may start in the middle of a valid
+      // character.
       const lenient = new TextDecoder(decoder.encoding).decode(bytes);
       line += countLineBreaks(lenient.slice(0, Math.max(0, lenient.indexOf('\ufffd', 3))));
       throw new UsageError(

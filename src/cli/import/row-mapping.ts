@@ -31,13 +31,13 @@ export interface Entry {
 const usualKeys = ['key', 'id', '_id', 'keyBase64'];
 /** The fields that `kindred export --format jsonl` writes. */
 const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
-/** Only some rows of a plain export have this field. */
+/** The field that holds the key group in a JSON Lines export. Rows for ungrouped keys omit it. */
 const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
 
-/** Returns the field names that identify a header or a row. Throws UsageError. */
+/** Returns the possible names of the key field, which are used to recognize a header or a row. Throws UsageError. */
 export function keyNamesOf({ keyField, keyTemplate }: MappingOptions): readonly string[] {
   if (keyTemplate === undefined) return keyField === undefined ? usualKeys : [keyField];
   const name = placeholder.exec(keyTemplate)?.[1];
@@ -51,16 +51,16 @@ class RowError extends Error {}
 export class RowMapping {
   /** For example: `the key is "id", and the value is the whole row as JSON`. */
   readonly description: string;
-  /** Literal text at even indexes, and field names at odd indexes. Empty if the key is the row's name. */
+  /** The key template, with literal text at even indexes and field names at odd indexes. Empty if the key is `Row.name`. */
   readonly #key: readonly string[];
   readonly #group: string | undefined;
   /** Undefined if the value is the whole row. */
   readonly #value: string | undefined;
-  /** True if the rows have only the fields of a plain export, which may vary from row to row. */
+  /** True if the rows have only fields that `kindred export --format jsonl` writes. Each row may have a different subset. */
   readonly #isPlain: boolean;
   readonly #contentType: string | undefined;
   readonly #valueBytesMax: number;
-  /** The field names that were checked last. The rows of a CSV file share one array of names, so it is checked only once. */
+  /** The most recently checked field names. All rows of a CSV file share one array of names, so that array is checked only once. */
   #checkedNames: readonly string[] | undefined;
 
   /** Throws UsageError if no field of the first row can be the key. */

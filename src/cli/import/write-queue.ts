@@ -6,7 +6,7 @@
 export class WriteQueue<Write extends { readonly position: number }> {
   /** The next block, which grows while the current one is sent. */
   #incoming: Write[] = [];
-  /** The current block in descending order, followed by the writes that must not wait. */
+  /** The current block in descending order. Writes are taken from the end, so urgent writes are appended. */
   #block: Write[] = [];
 
   /** `write.position` is an unsigned 32-bit number. */
@@ -14,7 +14,7 @@ export class WriteQueue<Write extends { readonly position: number }> {
     this.#incoming.push(write);
   }
 
-  /** Queues a write ahead of all others, such as a retry. */
+  /** Queues a write, such as a retry, ahead of all others. */
   addFirst(write: Write): void {
     this.#block.push(write);
   }

@@ -31,7 +31,7 @@ export async function runWhileHeld(
   const graceMs = lease.ttlMs * GRACE;
   const tree = new ProcessTree(process.pid, watchdog.marker);
   let pid: number | undefined;
-  // The watchdog sends SIGTERM half a grace period later than this process would. Both send SIGKILL at the same time.
+  // The watchdog is a backup, so it sends SIGTERM `graceMs / 2` later than this process would. Both send SIGKILL at `killAtMs`.
   const arm = (killAtMs = lease.expiresAtMs - graceMs): void =>
     watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
 
@@ -109,7 +109,7 @@ async function waitForBackground(tree: ProcessTree, command: string, terminal: T
   await tree.ended();
 }
 
-/** Forwards signals to the job. Any other fatal signal ends this process, and the watchdog then stops the job. */
+/** Forwards signals to the job. A fatal signal that isn't forwarded ends this process, and the watchdog then stops the job. */
 function forwardSignals(
   child: () => ChildProcess,
   tree: ProcessTree,

@@ -15,14 +15,17 @@ import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { ClusterClient, Node } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 
-/** The fraction of a lease's lifetime that is allowed for a touch, and also for the job to stop. */
+/** The timeout of one renewal, as a fraction of the lease's TTL. The job gets the same amount of time to stop. */
 export const GRACE = 0.1;
 /** Keeps the timeout of a very long lease within the range of a timer. */
 const touchMsMax = 12 * 3_600_000;
 const transientCodes: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'ABORTED'];
 const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'STORAGE_FAILED'];
 
-/** After a failure, the next put or touch goes to the next node, because the previous one may hang or be cut off from the majority. */
+/**
+ * Sends the requests for a lock. After a failure, the next put or touch goes to a different node, because the node that failed may
+ * be hung or cut off from the majority.
+ */
 export class LockKey implements LeaseKey<CallFailure> {
   readonly #client: ClusterClient;
   /** A separate client with a short timeout, for renewals. */

@@ -1,6 +1,6 @@
 /**
- * The watchdog of `kindred lock` (see `lock-watchdog.ts`). It stops the job when its standard input closes, which means that
- * `kindred lock` has died, or when the lease isn't renewed in time.
+ * The watchdog of `kindred lock` (see `lock-watchdog.ts`). It stops the job if the lease isn't renewed in time. It also stops the
+ * job if the watchdog's standard input closes, which means that `kindred lock` has died.
  */
 
 import { createInterface } from 'node:readline';
@@ -15,7 +15,7 @@ process.title = 'lock-watchdog';
 // A service manager may signal all processes of a service. The watchdog has to outlive the job.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'])
   process.on(signal, () => {});
-// The readers of both streams may have died with `kindred lock`.
+// Ignore write errors, because the processes that read these streams may have died along with `kindred lock`.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
 const [ownerPid, marker = ''] = process.argv.slice(2);

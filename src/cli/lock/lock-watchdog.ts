@@ -1,6 +1,6 @@
 /**
- * Starts and controls the watchdog of `kindred lock`: a second process that stops the job before the lease expires if this process is
- * killed, crashes or is suspended. The watchdog's side is in `lock-watchdog-process.ts`.
+ * Starts and controls the watchdog of `kindred lock`. The watchdog is a second process. If `kindred lock` is killed, crashes or is
+ * suspended, the watchdog stops the job before the lease expires. Its code is in `lock-watchdog-process.ts`.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';

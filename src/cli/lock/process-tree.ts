@@ -21,13 +21,13 @@ const POLL_MS_MAX = 500;
 export class ProcessTree {
   readonly #marker: string;
   readonly #owner: ProcessEntry | undefined;
-  /** The start time of each known member. A member stays known after its parent exits. */
+  /** The start time of each known process in the tree, by PID. A process stays in the tree after its parent exits. */
   readonly #members = new Map<number, number>();
   readonly #signaled = new Set<number>();
 
   /**
-   * `ownerPid` is the process that starts the root process and sets the environment variable `marker` for it. On Linux, that
-   * variable identifies descendants whose parent has already exited.
+   * `ownerPid` is the process that spawns the root of the tree. It must set the environment variable `marker` in the root process.
+   * On Linux, the inherited variable identifies descendants whose parent has already exited.
    */
   constructor(ownerPid: number, marker: string) {
     this.#marker = `${marker}=`;
@@ -39,7 +39,7 @@ export class ProcessTree {
     if (root !== undefined) this.#members.set(pid, root.startTime);
   }
 
-  /** Records new descendants, and returns the members that are running. */
+  /** Records new descendants, and returns the running processes of the tree. */
   refresh(): readonly ProcessEntry[] {
     const running = runningProcesses();
     for (const [pid, startTime] of this.#members) {
@@ -60,7 +60,7 @@ export class ProcessTree {
     for (const { pid } of this.refresh()) this.#send(pid, signal);
   }
 
-  /** Sends SIGKILL to all members, including those that are forked in the meantime. */
+  /** Sends SIGKILL to every process in the tree, including any that are forked while this method runs. */
   kill(): void {
     const killed = new Set<number>();
     for (let count = -1; count < killed.size; ) {
@@ -72,14 +72,14 @@ export class ProcessTree {
     }
   }
 
-  /** The running members, except for daemons (processes in another session) that were never signaled. */
+  /** Returns the running processes of the tree. A daemon (a process in another session) counts only if it has been signaled. */
   remaining(): readonly number[] {
     return this.refresh()
       .filter(({ pid, session }) => session === this.#owner?.session || this.#signaled.has(pid))
       .map(({ pid }) => pid);
   }
 
-  /** Waits until no member is {@link remaining}, but no longer than `waitMs`. */
+  /** Waits until {@link remaining} returns no processes, but no longer than `waitMs`. */
   async ended(waitMs: number = Number.POSITIVE_INFINITY): Promise<void> {
     const untilMs = performance.now() + waitMs;
     for (let pollMs = POLL_MS_FIRST; this.remaining().length > 0; pollMs *= 2) {

@@ -23,7 +23,7 @@ export interface NodeReport {
   readonly id: string;
   readonly address: string;
   readonly zone: string;
-  /** The state in which `seenFrom` sees this node. */
+  /** This node's state, according to the endpoint in `seenFrom`. */
   readonly state: string;
   readonly ownedFraction: number;
   readonly weight: number;
@@ -33,7 +33,7 @@ export interface NodeReport {
   /** Reported by the node itself. */
   readonly alarms: readonly string[];
   readonly gauges: Readonly<Record<string, number>>;
-  /** This node's view of its peers. Large clusters list only peers that aren't up. Empty if the node didn't respond. */
+  /** This node's view of its peers. In a large cluster, peers that are up are omitted. Empty if the node didn't respond. */
   readonly sees: readonly PeerReport[];
   /** Why the node didn't respond, or null if it did. */
   readonly error: string | null;

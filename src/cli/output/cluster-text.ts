@@ -135,9 +135,10 @@ function silentText(member: ClusterMember, status: ClusterStatus, flags: Repeate
   return `${member.id} is not responding. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
 }
 
-/** Returns the `kindred cluster` command that continues without a member, or undefined if a replacement must be started first. */
+/** Returns the `kindred cluster` arguments for giving up on a member, or undefined if a replacement must be started first. */
 function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
-  // No plan is accepted during the cleanup phase. In that phase, `abort --lost` only stops waiting for the node.
+  // The cluster accepts no plans during the cleanup phase, so use `abort --lost`. In that phase, the command doesn't undo the
+  // change. It only makes the cluster stop waiting for the node.
   const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
   if (
     state === MemberState.MEMBER_STATE_JOINING ||

@@ -32,7 +32,7 @@ export function failureJson(failure: CallFailure): object {
   };
 }
 
-/** The details of the failed command that suggested commands need. */
+/** Details of the failed command, which are used to build the commands that the advice suggests. */
 export interface FailedCommand {
   readonly flags: RepeatedFlags;
   /** KEY, as it was typed. */
@@ -134,7 +134,7 @@ function mayUseWeakerLevel({ detail, message }: CallFailure): boolean {
 const earlierRelease =
   'that node runs an earlier release that does not support this command. Upgrade it, or choose another node with --endpoint';
 
-/** Detects a node's other ports: the HTTP port causes a protocol error, and the peer port implements no client methods. */
+/** Detects a call to the wrong port. A node's HTTP port causes a protocol error, and its peer port has no client methods. */
 function isForeignPort({ code, reason, message }: CallFailure): boolean {
   return (
     (reason === 'CONNECTION' && /Protocol error|Parse Error/i.test(message)) ||

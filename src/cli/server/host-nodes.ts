@@ -25,9 +25,9 @@ const RESTART_MS_MIN = 1_000;
 const RESTART_MS_MAX = 30_000;
 /** The backoff resets after a node has run for this long. */
 const SETTLED_MS = 60_000;
-/** How long the host accumulates counts of lost log lines before it reports them to the nodes, which expose them as a metric. */
+/** The delay before the supervisor tells the nodes how many of their log lines were lost. Nodes expose the count as a metric. */
 const LINES_LOST_MS = 1_000;
-/** The time after the drain deadline before a node is killed. */
+/** How long to wait after the drain deadline before killing a node. */
 const STOP_GRACE_MS = 10_000;
 
 /** Exit codes that a restart wouldn't fix. */
@@ -75,7 +75,7 @@ export function planHostNodes(
 /** The subdirectories that indicate an existing store. */
 const STORE_FOLDERS = ['lsm', 'btree'];
 
-/** The default path already ends with the node's ID, but a configured path is shared by all nodes. */
+/** Returns a node's data directory. The default path already ends with the node's ID, but all nodes share a configured path. */
 function dataOf(path: string, id: string): string {
   if (basename(path) === id) return path;
   if (STORE_FOLDERS.some((folder) => existsSync(join(path, folder)))) {

@@ -12,7 +12,7 @@ export function onStopSignal(stop: (signal: string) => void): () => void {
   const hasTerminal = standardStreams.some((fd) => isatty(fd));
   let hungUp = false;
   const onHangup = (signal: string): void => {
-    // The shell and the kernel each send SIGHUP when a terminal closes, so a second one must not force an exit.
+    // The shell and the kernel each send SIGHUP when a terminal closes. Ignore the second signal, which would force an exit.
     if (!hasTerminal || hungUp) return;
     hungUp = true;
     stop(signal);

@@ -3,9 +3,9 @@
 import { SERVER_EXIT } from '../exit-code.ts';
 
 export interface UncaughtErrorLog {
-  /** The process continues after this call. */
+  /** Logs a connection error. The process keeps running afterward. */
   onBrokenConnection(error: Error): void;
-  /** The process ends after this call. */
+  /** Logs any other error. The process exits afterward. */
   onBug(error: unknown): void;
 }
 
