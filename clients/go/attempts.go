@@ -30,18 +30,18 @@ type attempts struct {
 	count int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
-	// unknown is true if any attempt may have been applied. A later failure describes only its own attempt, so the
-	// overall outcome stays unknown.
+	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is definitely
+	// rejected.
 	unknown bool
-	// wait is the minimum delay before the next attempt. Failed batch items set it.
+	// wait is the minimum delay before the next attempt. It is set when batch items fail.
 	wait time.Duration
-	// misconfigured describes a setup error that makes an endpoint unreachable. It is reported in preference to other
-	// endpoints being down.
+	// misconfigured describes a setup error that makes an endpoint unreachable. If other endpoints are simply down, the
+	// client reports this error instead of theirs.
 	misconfigured string
 }
 
-// failed records the failure of the last attempt and returns the error to report if there is no retry. ended is the
-// reason that the operation must stop, or nil.
+// failed records the failure of the last attempt and returns the error to report if there is no retry. ended is non-nil
+// if the operation must stop because its context is done or the client is closed.
 func (a *attempts) failed(f failure, ended error) *Error {
 	e := &Error{
 		Op:          a.op.name,
@@ -114,8 +114,8 @@ func raceBackoff(races int, cycle time.Duration) time.Duration {
 	return rand.N(max(ceiling, 1))
 }
 
-// attempt calls once until it succeeds or fails permanently. once makes a single attempt against a.endpoint. If it
-// fails, it also reports whether the request may have been sent.
+// attempt runs an operation, retrying until it succeeds or fails permanently. The once callback makes a single attempt
+// against a.endpoint. On failure, the callback also reports whether the request may have been sent.
 func (c *Client) attempt(ctx context.Context, op operation, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.timeout)
 	defer cancel()

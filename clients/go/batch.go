@@ -126,8 +126,8 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	return b.items(ctx)
 }
 
-// proto encodes the mutation and returns its request ID. The mutation carries its own options merged over the batch's,
-// so it remains the same write when it is retried with a different set of items.
+// proto encodes the mutation and returns its request ID. The encoded mutation includes the batch's options, overridden
+// by its own. That way, the write is unchanged if it is retried in a smaller batch.
 func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mutation, RequestID) {
 	id := RequestID(batch.GetRequestId()).item(index)
 	own := proto.CloneOf(batch)
@@ -192,8 +192,9 @@ type itemState struct {
 // errItemsLeft ends an attempt in which every item got a response, but some failed transiently.
 var errItemsLeft = status.Error(codes.Unavailable, "some items must be retried")
 
-// items makes the call and yields the results. It retries only the items that failed transiently or got no response
-// because the call broke. An item that was reported as permanently rejected must never be applied later.
+// items makes the call and yields the results. It retries an item only if the item failed transiently or the call broke
+// before its response arrived. Other items are never resent, because a write that was reported as rejected must not be
+// applied later.
 func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	return func(yield func(BatchItem[T]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -229,8 +230,9 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	}
 }
 
-// unfinished returns the error for an item that won't be retried because the call failed permanently. That is the
-// item's own error if it has one, and otherwise the call's error, which is wrapped for writes.
+// unfinished returns the error for an item that won't be retried because the call failed permanently. It prefers the
+// item's own error and falls back to the call's error. For a write, it wraps the call's error to add the item's request
+// ID and outcome.
 func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	e, ok := call.(*Error)
 	switch {

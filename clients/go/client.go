@@ -103,8 +103,9 @@ func (c *Client) Conn() grpc.ClientConnInterface {
 }
 
 // route picks the endpoint for the next attempt. It prefers a replica of the key if direct routing knows one. Otherwise
-// it takes the next configured endpoint, avoiding last if possible. If no configured endpoint is reachable, for example
-// because those nodes have left the cluster, it picks any node that direct routing has discovered.
+// it takes the next configured endpoint, and tries to avoid the one that the previous attempt used (last). If no
+// configured endpoint is reachable, for example because those nodes have left the cluster, it picks any node that
+// direct routing has discovered.
 func (c *Client) route(key Key, last *endpoint) *endpoint {
 	if c.routing != nil && key.Key != "" {
 		if replica := c.routing.replica(key, last); replica != nil {
@@ -156,7 +157,7 @@ func WithAttempts(n int) Option {
 }
 
 // WithUpdateAttempts sets the maximum number of writes that [Client.Update] makes when it races with other writers. By
-// default, only time limits them.
+// default, Update keeps trying until it times out.
 func WithUpdateAttempts(n int) Option {
 	return func(o *options) { o.updateAttempts = n }
 }
@@ -175,9 +176,9 @@ func WithToken(token string) Option {
 	return WithTokenSource(func() string { return token })
 }
 
-// WithTokenSource is like [WithToken], but for a token that is renewed while the program runs. The client calls source
-// for every RPC, so it must be fast and safe for concurrent use. Pipelines switch to the new token when the server
-// rejects the old one.
+// WithTokenSource is like [WithToken], but for a token that is renewed while the program runs. The source function is
+// called for every RPC, so it must be fast and safe for concurrent use. Pipelines switch to the new token when the
+// server rejects the old one.
 func WithTokenSource(source func() string) Option {
 	return func(o *options) { o.token = source }
 }
@@ -249,7 +250,7 @@ func (o *options) dialOptions() []grpc.DialOption {
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		grpc.WithUserAgent(userAgent),
-		// The client retries on its own when that is safe. gRPC-level retries would hide attempts from it.
+		// The client does its own retries and must see every attempt, so disable gRPC's built-in retries.
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReceiveBytes)),

@@ -27,8 +27,8 @@ func IfRevision(revision uint64) Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Revision{Revision: revision}}}
 }
 
-// IfData returns a condition that is true if the key's [Value.Data] equals data, even if the key held another value in
-// between.
+// IfData returns a condition that is true if the key's [Value.Data] equals data. It doesn't detect a value that was
+// changed and then changed back.
 func IfData(data []byte) Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Data{Data: data}}}
 }
@@ -42,9 +42,9 @@ type CompareResult struct {
 	WriteResult
 	// Current is the key's current state. It is set only if Applied is false and the call used [WithCurrent].
 	Current GetResult
-	// Outcome is [OutcomeNone] if Applied is true, and normally [OutcomeNotApplied] otherwise. It is [OutcomeUnknown]
-	// if Applied is false but an earlier attempt got no response, because that attempt may have been applied and then
-	// superseded. That never happens with [IfRevision].
+	// Outcome is [OutcomeNone] if Applied is true. If Applied is false, Outcome is normally [OutcomeNotApplied].
+	// However, if an earlier attempt got no response, that attempt may have been applied and then superseded, so
+	// Outcome is [OutcomeUnknown]. With [IfRevision], the outcome is never unknown.
 	Outcome Outcome
 }
 

@@ -9,8 +9,9 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A Counter is a CRDT counter: all concurrent additions are counted. It is safe for concurrent use. Create it once and
-// reuse it, because it combines the additions made while a call is in flight into the next call.
+// A Counter is a CRDT counter, so concurrent additions are never lost. It is safe for concurrent use. Create it once
+// and reuse it: while one call is in flight, a Counter collects further additions and sends them together in the next
+// call.
 type Counter struct {
 	field field
 
@@ -22,23 +23,25 @@ type Counter struct {
 	writer *writer
 }
 
-// A sum is the combined amount of one call, shared by all callers that wait for its result.
+// A sum is a group of additions that are sent in one call. Their callers all receive the same result.
 type sum struct {
 	ctx    context.Context
 	amount int64
 	sent   bool
-	// abandoned is the total added by callers that stopped waiting but whose amounts are still part of the call.
+	// abandoned is the part of amount that was added by callers who have since stopped waiting.
 	abandoned int64
 	result    *Future[int64]
 }
 
-// Counter returns a handle to the counter at a key. It does not contact the cluster.
+// Counter returns a handle to the counter stored at key. It does not contact the cluster.
 func (c *Client) Counter(bucket, key string, opts ...DataTypeOption) *Counter {
 	return &Counter{field: c.field(bucket, key, opts)}
 }
 
-// Add adds n, which may be negative, and returns the counter's value right after the addition. If ctx is done while the
-// addition is queued for the next call, the addition is withdrawn only if the counter uses [WithExactCount].
+// Add adds n, which may be negative, and returns the counter's value right after the addition.
+//
+// If another call is in flight, the addition is queued. Canceling ctx removes a queued addition only if the counter
+// uses [WithExactCount]. Otherwise, the addition is still sent.
 //
 // An [*Error] with [OutcomeNone] means that n was added, but the new value could not be read.
 func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
@@ -88,13 +91,13 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	return s, nil
 }
 
-// withdraw takes back n for a caller whose context is done, and returns that caller's result. err is the error from
-// Wait.
+// withdraw cancels the addition of n after the caller's context is done, and returns the result for that caller. err is
+// the error that Future.Wait returned.
 func (c *Counter) withdraw(s *sum, n int64, err error) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case <-s.result.done: // The call just finished, so n shares its result.
+	case <-s.result.done: // The call just finished and included n, so return its result.
 		return s.result.Result()
 	default:
 	}

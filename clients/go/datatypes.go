@@ -15,9 +15,9 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A DataTypeOption configures a CRDT handle. It is [WithField], [WithInitialTTL], [WithExactCount] or any
-// [WriteOption], which then applies to every change. [WithRequestID] has no effect, because each change gets its own
-// ID.
+// A DataTypeOption configures a CRDT handle. The options are [WithField], [WithInitialTTL], [WithExactCount] and any
+// [WriteOption]. A write option applies to every change made through the handle. [WithRequestID] has no effect, because
+// each change gets its own ID.
 type DataTypeOption interface {
 	applyToDataType(*field)
 }
@@ -28,8 +28,8 @@ func WithField(path ...string) DataTypeOption {
 	return dataTypeOption(func(f *field) { f.path = path })
 }
 
-// WithInitialTTL sets the TTL of the value if a change creates it. The default is the bucket's TTL. Use [Client.Touch]
-// to change the TTL later.
+// WithInitialTTL sets the TTL that the value gets when it is first created. The default is the bucket's TTL. Use
+// [Client.Touch] to change the TTL later.
 func WithInitialTTL(ttl time.Duration) DataTypeOption {
 	return dataTypeOption(func(f *field) { f.ttl = durationpb.New(ttl) })
 }
@@ -42,7 +42,7 @@ func (o dataTypeOption) applyToDataType(f *field) { o(f) }
 // regardless of the number of members.
 type Set struct{ field field }
 
-// Set returns a handle to the set at a key. It does not contact the cluster.
+// Set returns a handle to the set stored at key. It does not contact the cluster.
 func (c *Client) Set(bucket, key string, opts ...DataTypeOption) *Set {
 	return &Set{c.field(bucket, key, opts)}
 }
@@ -93,10 +93,10 @@ func bytesOf(members []string) [][]byte {
 	return all
 }
 
-// A Flag is a CRDT boolean. An enable wins over a concurrent disable.
+// A Flag is a CRDT boolean. If it is enabled and disabled concurrently, it ends up enabled.
 type Flag struct{ field field }
 
-// Flag returns a handle to the flag at a key. It does not contact the cluster.
+// Flag returns a handle to the flag stored at key. It does not contact the cluster.
 func (c *Client) Flag(bucket, key string, opts ...DataTypeOption) *Flag {
 	return &Flag{c.field(bucket, key, opts)}
 }
@@ -121,7 +121,7 @@ func (f *Flag) Enabled(ctx context.Context, opts ...ReadOption) (bool, error) {
 // A Register is a CRDT that holds the most recently assigned value.
 type Register struct{ field field }
 
-// Register returns a handle to the register at a key. It does not contact the cluster.
+// Register returns a handle to the register stored at key. It does not contact the cluster.
 func (c *Client) Register(bucket, key string, opts ...DataTypeOption) *Register {
 	return &Register{c.field(bucket, key, opts)}
 }
@@ -146,23 +146,24 @@ func (r *Register) Value(ctx context.Context, opts ...ReadOption) (*Value, error
 	return &value, nil
 }
 
-// An Extremum is a CRDT that holds the largest or the smallest number offered to it.
+// An Extremum is a max register or a min register: a CRDT that keeps the largest or smallest number passed to
+// [Extremum.Offer].
 type Extremum struct {
 	field   field
 	largest bool
 }
 
-// Maximum returns a handle to the maximum at a key. It does not contact the cluster.
+// Maximum returns a handle to the max register stored at key. It does not contact the cluster.
 func (c *Client) Maximum(bucket, key string, opts ...DataTypeOption) *Extremum {
 	return &Extremum{c.field(bucket, key, opts), true}
 }
 
-// Minimum returns a handle to the minimum at a key. It does not contact the cluster.
+// Minimum returns a handle to the min register stored at key. It does not contact the cluster.
 func (c *Client) Minimum(bucket, key string, opts ...DataTypeOption) *Extremum {
 	return &Extremum{c.field(bucket, key, opts), false}
 }
 
-// Offer merges n into the extremum and returns the resulting value.
+// Offer stores n if it is a new maximum (or minimum), and returns the register's resulting value.
 func (e *Extremum) Offer(ctx context.Context, n int64) (int64, error) {
 	change := &kindredv1.Change{Change: &kindredv1.Change_AtMost{AtMost: n}}
 	if e.largest {
@@ -173,7 +174,7 @@ func (e *Extremum) Offer(ctx context.Context, n int64) (int64, error) {
 	return number, err
 }
 
-// Value reads the extremum. ok is false if no number has been offered.
+// Value reads the register. ok is false if the register has no value yet.
 func (e *Extremum) Value(ctx context.Context, opts ...ReadOption) (n int64, ok bool, err error) {
 	value, err := e.field.read(ctx, opts)
 	n, ok = e.of(value)
@@ -236,8 +237,8 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 	return response, nil
 }
 
-// markingRetries wraps the stub's Update to mark every call after the first as a retry. The node then checks for the
-// first attempt before it applies the change.
+// markingRetries wraps the stub's Update to mark every call after the first as a retry. When a node receives a retry,
+// it first checks whether the change has already been applied.
 func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *kindredv1.UpdateRequest, ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
 	calls := 0
 	return func(kv kindredv1.KeyValueServiceClient, ctx context.Context, request *kindredv1.UpdateRequest, opts ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
@@ -319,15 +320,15 @@ func mismatchIfCRDT(r *kindredv1.GetResponse) *kindredv1.ItemStatus {
 	return typeMismatch(r, "the key holds a CRDT; read it with Counter, Set or another data type")
 }
 
-// typeMismatch builds the status that a node returns for a write of the wrong type. Nodes serve reads of either type,
-// so the client has to detect those mismatches itself.
+// typeMismatch builds the same status that a node returns when a write doesn't match the key's type. Nodes don't check
+// the type on reads, so the client has to do that itself.
 func typeMismatch(r *kindredv1.GetResponse, message string) *kindredv1.ItemStatus {
 	return &kindredv1.ItemStatus{
 		Code:    int32(codes.FailedPrecondition),
 		Message: message,
 		Detail: &kindredv1.ErrorDetail{
 			Reason: kindredv1.ErrorReason_ERROR_REASON_TYPE_MISMATCH,
-			// A write returns the current value only if it was rejected.
+			// If the response is to a write, the write was rejected, because only rejected writes return a value.
 			WriteOutcome: kindredv1.WriteOutcome_WRITE_OUTCOME_NOT_APPLIED,
 			SafeToRetry:  true,
 			Context:      r.GetContext(),

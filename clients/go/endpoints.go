@@ -36,8 +36,8 @@ func (e *endpoint) usable() bool {
 func (e *endpoint) state() connectivity.State {
 	state := e.conn.GetState()
 	if state == connectivity.Idle {
-		// The server closes idle and old connections. Calls prefer ready channels, so this one would otherwise stay
-		// idle forever.
+		// The server closes connections that are idle or old, which leaves the channel idle. Reconnect it here, because
+		// calls prefer ready channels and would never use this one again.
 		e.conn.Connect()
 	}
 	return state
@@ -61,9 +61,11 @@ func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
 	return es, nil
 }
 
-// next returns the first endpoint in the best connection state. The search starts at the next round-robin position or,
-// on a retry, just after last. A call to an endpoint that is down fails immediately, so next picks one only if all are
-// down. It picks last again only if all other endpoints are down.
+// next returns the endpoint with the best connection state. Ties are broken in round-robin order.
+//
+// On a retry, last is the endpoint of the previous attempt. The search then starts after that endpoint, and picks it
+// again only if all the others are down. An endpoint that is down is a last resort, because calls to it fail
+// immediately.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {
@@ -91,7 +93,8 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 }
 
 const (
-	// retryRank ranks the last attempt's endpoint below endpoints that are connecting, and above those that are down.
+	// retryRank is a penalty for the endpoint of the previous attempt. It makes that endpoint a worse choice than one
+	// that is connecting, but a better choice than one that is down.
 	retryRank = 2
 	worstRank = 4
 )

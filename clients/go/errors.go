@@ -20,7 +20,7 @@ var (
 	ErrNotEnoughReplicas error = reasonError(ReasonNotEnoughReplicas)
 	// ErrQuorumTimeout means that too few replicas responded in time.
 	ErrQuorumTimeout error = reasonError(ReasonQuorumTimeout)
-	// ErrReplicaFailure means that too many replicas failed to meet the consistency level.
+	// ErrReplicaFailure means that so many replicas failed that the consistency level can't be met.
 	ErrReplicaFailure error = reasonError(ReasonReplicaFailure)
 	// ErrContextNotReached means that no responding replica has the versions that the causal context covers.
 	ErrContextNotReached error = reasonError(ReasonContextNotReached)
@@ -56,11 +56,12 @@ var (
 	ErrNodeDraining error = reasonError(ReasonNodeDraining)
 	// ErrStorageFailed means that the node's disk failed or its data is corrupt.
 	ErrStorageFailed error = reasonError(ReasonStorageFailed)
-	// ErrContention means that the write was not decided in time because of concurrent writes to the key.
+	// ErrContention means that the leader of a linearizable key changed while the write was in flight.
 	ErrContention error = reasonError(ReasonContention)
 	// ErrRequestForgotten means that the write was retried too late to determine whether the first attempt was applied.
 	ErrRequestForgotten error = reasonError(ReasonRequestForgotten)
-	// ErrWriterExpired means that an exact counter has expired its state for this client.
+	// ErrWriterExpired means that the server no longer tracks this client's additions to an exact counter. See
+	// [WithExactCount].
 	ErrWriterExpired error = reasonError(ReasonWriterExpired)
 )
 
@@ -144,9 +145,12 @@ func (o Outcome) String() string {
 	return enumName("WRITE_OUTCOME_", kindredv1.WriteOutcome(o))
 }
 
-// An Error describes a failed operation. Use [errors.As] to extract it. [errors.Is] matches it against its reason (such
-// as [ErrNotEnoughReplicas]), against [ErrOutcomeUnknown], and against [context.Canceled] or [context.DeadlineExceeded]
-// if the caller's context ended the operation. It also works with [status.FromError] and [status.Code].
+// An Error describes a failed operation. Use [errors.As] to extract it. It also works with [status.FromError] and
+// [status.Code].
+//
+// [errors.Is] matches an Error against the sentinel for its reason, such as [ErrNotEnoughReplicas], and against
+// [ErrOutcomeUnknown] if the write may have been applied. If the caller's context ended the operation, the Error also
+// matches [context.Canceled] or [context.DeadlineExceeded].
 type Error struct {
 	// Op is the name of the operation, such as "get", "put" or "delete".
 	Op string
@@ -156,7 +160,7 @@ type Error struct {
 	Message string
 	// Reason is the cause of the failure, or ReasonUnspecified if Detail is nil.
 	Reason Reason
-	// Outcome is the outcome of a write across all attempts. The client never guesses it.
+	// Outcome indicates whether a write may have been applied, taking all attempts into account.
 	Outcome Outcome
 	// SafeToRetry is true if the same request, with the same request ID, can be resent without being applied twice. It
 	// does not imply that a retry will succeed.
@@ -223,7 +227,8 @@ func (e *Error) Error() string {
 // Unwrap returns the error that made the client give up, such as [context.Canceled], or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is reports whether target matches the error's reason, or is [ErrOutcomeUnknown] and the outcome is unknown.
+// Is reports whether target is the sentinel for the error's reason. If the outcome is unknown, [ErrOutcomeUnknown] also
+// matches.
 func (e *Error) Is(target error) bool {
 	if target == ErrOutcomeUnknown {
 		return e.Outcome == OutcomeUnknown
@@ -239,12 +244,13 @@ func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Messag
 // against [ErrConflict].
 type ConflictError struct {
 	Key Key
-	// Versions holds the siblings from the last read. It is empty if they could not be read after the last write.
+	// Versions holds the siblings that the update last read. It is empty if the update wrote the key and then failed to
+	// read it back.
 	Versions []Version
 	// Context covers Versions and, if Applied is true, the update's write. A put with this context resolves the
 	// conflict.
 	Context CausalContext
-	// Applied is true if the update was written, so that only the siblings remain to be resolved.
+	// Applied is true if the update's write succeeded and only merging the siblings failed.
 	Applied bool
 
 	cause error
@@ -342,8 +348,8 @@ func (f failure) retryable(ended bool) bool {
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
-		// Kindred always attaches details, so either the connection broke or a proxy reset the stream. Reads are safe
-		// to retry, and so are writes because each has a request ID.
+		// A node always attaches details to its errors. This error has none, so the connection broke or a proxy reset
+		// the stream. Reads are safe to retry, and so are writes because each has a request ID.
 		return true
 	}
 	return false

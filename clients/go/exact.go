@@ -8,27 +8,27 @@ import (
 )
 
 // WithExactCount makes a [Counter] count each addition exactly once, no matter how often the client resends it. It
-// requires a bucket with conflict_policy linearizable. Other data types ignore it.
+// requires a bucket whose conflict_policy is linearizable. Other data types ignore this option.
 //
-// If [Counter.Add] fails with [OutcomeUnknown] or [OutcomeNotApplied], its amount is excluded from the count once a
-// later Add succeeds. The exception is [ErrWriterExpired], after which earlier additions with OutcomeUnknown may remain
-// counted.
+// If [Counter.Add] fails with [OutcomeUnknown] or [OutcomeNotApplied], the next successful Add ensures that the failed
+// addition is not counted. This guarantee doesn't hold after [ErrWriterExpired]: earlier additions that failed with
+// OutcomeUnknown may then stay in the count.
 func WithExactCount() DataTypeOption {
 	return dataTypeOption(func(f *field) { f.exact = true })
 }
 
-// A writer mirrors the state that the stored counter keeps for one exact [Counter].
+// A writer is the client's copy of the running total that the server keeps for one exact [Counter] handle.
 type writer struct {
 	writerID []byte
 	sequence uint64
 	// total is the sum of all confirmed additions.
 	total int64
-	// unconfirmed is true if a failed call may have added more than total. The next successful call removes that
-	// excess.
+	// unconfirmed is true if the server's total may differ from this one, for example after a failed call. The next
+	// successful call corrects the server's total.
 	unconfirmed bool
 }
 
-// subtract makes the next call remove n, the amount counted for callers that stopped waiting.
+// subtract makes the next call undo n, the sum of additions that were applied after their callers stopped waiting.
 func (r *writer) subtract(n int64) {
 	if n != 0 && fits(r.total, -n) {
 		r.total -= n
@@ -52,7 +52,7 @@ func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue
 		}
 		added := n
 		if !fits(c.writer.total, n) {
-			added = 0 // Reconcile this writer first, because a new writer can't remove its unconfirmed additions.
+			added = 0 // Correct this writer's total first. A new writer couldn't undo the unconfirmed additions.
 		}
 		c.writer.sequence++
 		total := c.writer.total + added

@@ -192,7 +192,7 @@ func unary[Request, Response any](
 	return response, err
 }
 
-// unaryWrite is like unary, but also reports whether an attempt before the last one may have been applied.
+// unaryWrite is like unary, but also reports whether an earlier, failed attempt may have been applied.
 func unaryWrite[Request, Response any](
 	ctx context.Context, c *Client, op operation, request *Request,
 	method func(kindredv1.KeyValueServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error),
@@ -201,7 +201,7 @@ func unaryWrite[Request, Response any](
 		if unknown = a.unknown; unknown {
 			markRetry(request)
 		}
-		// gRPC sets the peer as soon as the call has a stream, and sends nothing before that.
+		// gRPC fills in the peer as soon as it opens a stream for the call. If the peer is unset, nothing was sent.
 		var to peer.Peer
 		response, err = method(a.endpoint.kv, ctx, request, grpc.Peer(&to))
 		return to.Addr != nil, err
@@ -212,8 +212,8 @@ func unaryWrite[Request, Response any](
 	return response, unknown, nil
 }
 
-// markRetry flags a write as possibly applied already, so that a node that has forgotten its request ID doesn't treat
-// it as new.
+// markRetry flags a write as a retry of an attempt that may have been applied. Without the flag, a node that has
+// forgotten the request ID would treat the write as new.
 func markRetry(request any) {
 	write, ok := request.(interface {
 		GetOptions() *kindredv1.WriteOptions
@@ -223,7 +223,7 @@ func markRetry(request any) {
 	}
 }
 
-// invalidKey is like invalid, for a call without a value.
+// invalidKey is like operation.invalid, but for calls that have a key and no value.
 func (op operation) invalidKey() error {
 	return op.invalid(Value{})
 }

@@ -2,8 +2,9 @@ package kindred
 
 import kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 
-// Consistency sets how many of a key's N replicas must respond before an operation completes. A read and a write
-// overlap in at least one replica if their counts add up to more than N, as Quorum and Quorum do.
+// Consistency sets how many of a key's N replicas must respond before an operation completes. If a read waits for R
+// replicas and a write waits for W, they overlap in at least one replica when R + W > N. For example, this is true when
+// both use Quorum.
 type Consistency int32
 
 const (
@@ -17,8 +18,8 @@ const (
 	Two = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_TWO)
 	// Three requires three replicas.
 	Three = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_THREE)
-	// Quorum requires a majority of the replicas. Reads at this level and above repair stale replicas before they
-	// return, so a later such read never returns an older state.
+	// Quorum requires a majority of the replicas. A read at Quorum or above repairs stale replicas before it returns,
+	// so once it has returned a state, later reads at those levels never return an older one.
 	Quorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM)
 	// All requires every replica.
 	All = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ALL)
@@ -73,7 +74,7 @@ func (b BlindWrite) String() string {
 	return enumName("BLIND_WRITE_", kindredv1.BlindWrite(b))
 }
 
-// Durability controls how far a replica must persist a write before its acknowledgment counts.
+// Durability controls whether replicas must fsync a write before it is considered successful.
 type Durability int32
 
 const (
@@ -94,7 +95,8 @@ func (d Durability) String() string {
 type Handoff int32
 
 const (
-	// Strict counts only replicas, which is what Quorum reads rely on. This is the default for buckets.
+	// Strict counts only acknowledgments from the key's replicas. Quorum reads rely on this to see the write. This is
+	// the default for buckets.
 	Strict = Handoff(kindredv1.Handoff_HANDOFF_STRICT)
 	// Sloppy counts a hint stored durably on a fallback node in place of the unavailable replica.
 	Sloppy = Handoff(kindredv1.Handoff_HANDOFF_SLOPPY)

@@ -13,14 +13,15 @@ import (
 
 const defaultLockTTL = 10 * time.Second
 
-// ErrLockLost is the cause of a [Lock] context that ended because the lock was lost rather than released.
+// ErrLockLost is the error that [context.Cause] returns for a [Lock.Context] if the lock was lost rather than released.
 var ErrLockLost = errors.New("kindred: the lock was lost")
 
-// A Lock is held until it is released or lost. It is a key with a TTL that the holder keeps renewing, so the key
-// expires if the holder crashes.
+// A Lock is a distributed lock that is held until it is released or lost. It is stored as a key with a TTL. The holder
+// keeps renewing the TTL, so the key expires if the holder crashes.
 //
-// Safety does not depend on synchronized clocks. The holder treats the lock as lost one TTL after it sent its last
-// successful renewal. The key expires later than that, because the servers start counting when the renewal arrives.
+// Safety does not depend on synchronized clocks. The holder measures the TTL from the time it sent its last successful
+// renewal. The servers measure the TTL from the time that renewal arrived. The holder therefore considers the lock lost
+// before the key expires.
 type Lock struct {
 	client *Client
 	key    Key
@@ -48,9 +49,9 @@ func WithLockTTL(ttl time.Duration) LockOption {
 	return func(o *lockOptions) { o.ttl = ttl }
 }
 
-// WithLockWait sets how long to wait for the lock. If it is still held after that time, [Client.Lock] fails with
-// [ErrKeyExists]. A wait of 0 tries once. By default, only the context limits the wait. The wait continues through node
-// restarts.
+// WithLockWait sets how long to wait for the lock. If another client still holds the lock after that time,
+// [Client.Lock] fails with [ErrKeyExists]. A wait of 0 makes a single attempt. By default, only the context limits the
+// wait. Node restarts don't interrupt the wait.
 func WithLockWait(wait time.Duration) LockOption {
 	return func(o *lockOptions) { o.wait = max(0, wait) }
 }
@@ -105,7 +106,8 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 	}
 }
 
-// worthWaiting reports whether a node restart, a leader change or an overload can cause err.
+// worthWaiting reports whether err may be temporary, such as an error caused by a node restart, a leader change or an
+// overload.
 func worthWaiting(err error, firstTry bool) bool {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -128,8 +130,8 @@ type acquisition struct {
 	client  *Client
 	key     Key
 	options lockOptions
-	// unresolved is the error from a put that may have acquired the lock. A retry with its request ID reveals whether
-	// it did.
+	// unresolved is the error from an earlier put whose outcome is unknown. Retrying with the same request ID reveals
+	// whether that put acquired the lock.
 	unresolved *Error
 }
 
@@ -157,7 +159,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	l.heldSince(sent)
 	held := taken.Applied
 	if held && (taken.Report.Replayed || a.unresolved != nil) {
-		// The lease may have started with an earlier put, and may have ended since.
+		// An earlier attempt may have acquired the lock, so the lease may already have expired. Renew it to check.
 		if held, err = l.touch(ctx); err != nil {
 			return nil, nil, err
 		}

@@ -123,7 +123,7 @@ func WithHandoff(handoff Handoff) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) { o.Handoff = kindredv1.Handoff(handoff) })
 }
 
-// WithDurability sets how far a replica must persist the write before its acknowledgment counts.
+// WithDurability sets whether replicas must fsync the write before it is considered successful.
 func WithDurability(durability Durability) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) { o.Durability = kindredv1.Durability(durability) })
 }
@@ -158,7 +158,7 @@ func WithExpireTime(t time.Time) ExpiryOption {
 }
 
 // WithKeptExpiry keeps the expiry of the version that the put supersedes. If the put supersedes several versions, it
-// keeps the latest expiry.
+// keeps the expiry that is furthest in the future.
 func WithKeptExpiry() PutOption {
 	return keepExpiryOption{}
 }

@@ -14,8 +14,8 @@ import (
 
 const defaultInFlight = 1024
 
-// sweepInterval is the precision of client-side timeouts. They matter only when no response arrives, because the server
-// enforces each operation's timeout itself.
+// sweepInterval is how often the client checks for operations that have timed out. The server enforces timeouts too, so
+// this check matters only when no response arrives.
 const sweepInterval = 20 * time.Millisecond
 
 // A Pipeline keeps many operations in flight on one stream per endpoint, which is several times faster than one call
@@ -75,8 +75,8 @@ func (p *Pipeline) Close() error {
 	return nil
 }
 
-// Get queues a read; see [Client.Get]. ctx limits the wait for a free slot, and its deadline also applies to the
-// operation. To stop waiting for a queued operation, use [Future.Wait].
+// Get queues a read; see [Client.Get]. If the pipeline is full, Get blocks until there is room or ctx is done. The
+// deadline of ctx also applies to the read itself. To stop waiting for a queued operation, use [Future.Wait].
 func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOption) *Future[GetResult] {
 	op := operation{name: "get", key: Key{bucket, key}}
 	request := &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(op.key, opts)}}
@@ -122,7 +122,8 @@ func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchO
 	})
 }
 
-// A pipelined is an operation that has not completed. At any time, it belongs to either one stream or its retry timer.
+// A pipelined value tracks an operation that has not completed. At any time, the operation is either on exactly one
+// stream or waiting to be retried.
 type pipelined struct {
 	attempts
 	request  *kindredv1.Operation

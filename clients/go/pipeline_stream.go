@@ -16,13 +16,13 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Limits for one pipeline message. The server accepts 1,000 operations and 4 MiB, but smaller messages keep responses
-// flowing.
+// Limits for one pipeline message. The server accepts up to 1,000 operations and 4 MiB, but with smaller messages,
+// responses arrive more steadily.
 const (
 	messageOperationsMax = 1000
 	messageBytesMax      = 1 << 20
-	// operationBytesMax limits a single operation, which is sent alone if it is large. An operation that exceeded the
-	// server's message limit would end the stream and fail every other operation on it.
+	// operationBytesMax limits the size of one operation. A large operation is sent in a message of its own. If that
+	// message exceeded the server's limit, the server would end the stream, failing all of its other operations.
 	operationBytesMax = 3 << 20
 )
 
@@ -35,7 +35,8 @@ type opStream struct {
 	cancel   context.CancelFunc
 	// wake signals the writer that operations were queued.
 	wake chan struct{}
-	// token is the access token that the stream was opened with, or an older one.
+	// token is the client's access token, read just before the stream was opened. If the token was renewed at that
+	// moment, the stream may be using a newer one.
 	token string
 
 	mu     sync.Mutex
@@ -111,7 +112,8 @@ func (s *opStream) run() {
 func (s *opStream) take() []*kindredv1.Operation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Read the clock under the lock. Otherwise an operation queued in between would get too long a timeout.
+	// Read the clock while holding the lock. Otherwise, an operation could be queued after the clock was read, and its
+	// timeout would be too long.
 	now := time.Now()
 	count, bytes := 0, 0
 	for count < len(s.queue) && count < messageOperationsMax {

@@ -28,9 +28,9 @@ func compareWritten(a, b Version) int {
 	return cmp.Or(a.WrittenAt.Compare(b.WrittenAt), a.Dot.Compare(b.Dot))
 }
 
-// UnionOf returns a [Resolver] for JSON arrays that are used as sets. It returns the sorted union of the siblings. A
-// deletion counts as an empty set, so elements written concurrently with it survive. An element also survives if only
-// some of the siblings removed it.
+// UnionOf returns a [Resolver] for JSON arrays that are used as sets. The resolver returns the sorted union of the
+// siblings. A deletion counts as an empty set, so elements that were written concurrently with the deletion survive. A
+// removed element reappears if any sibling still contains it.
 func UnionOf[T cmp.Ordered]() Resolver {
 	return MergeJSON(func(sets [][]T) ([]T, error) {
 		union := slices.Concat(sets...)

@@ -14,10 +14,10 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Token returns a key's position on the hash ring. Its top bits are the key's partition.
+// Token returns a key's position on the hash ring. The top bits of the token are the key's partition number.
 //
 // The token is an xxh64 hash with seed 0. The input is the bucket name, a zero byte and the key. For a key in a group,
-// the input is the bucket name, the byte 1, the length of the group as one byte, and the group.
+// the input is the bucket name, a 0x01 byte, the length of the group name as one byte, and the group name.
 func Token(bucket, key string) uint64 {
 	place := Key{Bucket: bucket}
 	var d xxhash.Digest
@@ -97,8 +97,8 @@ func newRouting(c *Client) *routing {
 	return r
 }
 
-// replica returns the first reachable replica of key other than last. It returns nil if there is none or the placement
-// is not yet known.
+// replica returns the key's first reachable replica, skipping the endpoint of the previous attempt (last). It returns
+// nil if there is no such replica or the placement is not yet known.
 func (r *routing) replica(key Key, last *endpoint) *endpoint {
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
@@ -118,7 +118,7 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 	return nil
 }
 
-// usable returns any reachable node other than last, or nil if there is none.
+// usable returns any reachable node except the endpoint of the previous attempt (last), or nil if there is none.
 func (r *routing) usable(last *endpoint) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,7 +161,8 @@ func (r *routing) waitForPlacement(ctx context.Context, bucket string) (*placeme
 	}
 }
 
-// refresh fetches a bucket's placement in the background, unless a fetch started within refreshInterval.
+// refresh fetches a bucket's placement in the background, unless the previous fetch started less than refreshInterval
+// ago.
 func (r *routing) refresh(bucket string) *placementFetch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -200,8 +201,9 @@ func (r *routing) fetch(bucket string) error {
 	return nil
 }
 
-// closeDeparted closes the channels to nodes that have left the cluster, meaning nodes that are in before but in no
-// current placement. It waits first so that in-flight calls can finish.
+// closeDeparted closes the channels to nodes that have left the cluster. A node has left if it appears in the old
+// placement (before) but not in any current placement. Each channel is closed after a delay, so that in-flight calls
+// can finish.
 func (r *routing) closeDeparted(before *placement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -139,8 +139,8 @@ func (c *Client) Count(ctx context.Context, bucket string, opts ...ScanOption) (
 	return s.progress.Keys, nil
 }
 
-// allKeys returns the range that covers one group, or a bucket's ungrouped keys. A bucket's range excludes grouped
-// keys, because results don't include the group name.
+// allKeys returns the range that covers one group, or a bucket's ungrouped keys. A bucket's range excludes grouped keys
+// because results don't include the group name, so the caller couldn't tell which group a key is in.
 func allKeys(bucket string) *kindredv1.KeyRange {
 	name, group := Key{Bucket: bucket}.place()
 	return &kindredv1.KeyRange{Bucket: name, Group: []byte(group)}
@@ -172,7 +172,7 @@ func newScan[T any](
 }
 
 // All yields the keys, followed by an error if the scan fails. It reads only as fast as the loop consumes keys. If a
-// node fails, the scan resumes on another node, and it gives up if it cannot resume within the client's timeout (see
+// node fails, the scan resumes on another node. The scan fails if it cannot resume within the client's timeout (see
 // [WithTimeout]). Breaking out of the loop cancels the call, and a later loop continues from [Scan.ResumeToken].
 func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
@@ -210,9 +210,9 @@ func (s *Scan[T]) advance(m *kindredv1.ScanResponse) {
 	s.progress = ScanProgress{Fraction: p.GetFraction(), Keys: p.GetRows(), Bytes: p.GetBytes()}
 }
 
-// ResumeToken returns the position after the keys that the loop has processed. Pass it to [WithResumeToken] to continue
-// in another scan, through any node. The server sends one token for many keys, so some keys may be delivered again. A
-// scan that reached its [WithLimit] resumes without duplicates.
+// ResumeToken returns a token that marks how far the loop has read. Pass it to [WithResumeToken] to continue in another
+// scan, through any node. The server sends one token per batch of keys, so the new scan may repeat some keys. No keys
+// are repeated if this scan stopped at the limit set by [WithLimit].
 func (s *Scan[T]) ResumeToken() string { return tokenText(s.request.GetResumeToken()) }
 
 // Done reports whether the scan has yielded every key.

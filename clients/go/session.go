@@ -12,14 +12,14 @@ import (
 const defaultSessionKeys = 10_000
 
 // A Session provides read-your-writes and monotonic reads at any [Consistency], even [One], and through any node. It
-// does this by tracking the causal context of each key. Its writes supersede the versions that it has seen, so its
-// first write to an unseen key is a blind write.
+// does this by tracking the causal context of each key. A write supersedes the versions that the session has seen. If
+// the session has not seen the key yet, the write is a blind write.
 //
 // A Session is safe for concurrent use. Operations on the same key run one at a time, and operations on different keys
 // run concurrently.
 //
-// A session tracks a limited number of keys (see [WithSessionKeys]) and evicts the least recently used. Its guarantees
-// don't cover operations from before a key was evicted.
+// A session tracks a limited number of keys (see [WithSessionKeys]) and evicts the least recently used. After a key is
+// evicted, the session behaves as if it had never read or written that key.
 type Session struct {
 	client *Client
 	limit  int
@@ -33,7 +33,7 @@ type Session struct {
 type sessionKey struct {
 	key     Key
 	context CausalContext
-	// lock is full while an operation is running. It is a channel rather than a mutex so that waiting can be canceled.
+	// lock serializes operations on the key. It is a channel rather than a mutex so that waiting can be canceled.
 	lock chan struct{}
 	// users counts the running and waiting operations. A key that is in use is never evicted.
 	users int
@@ -56,7 +56,8 @@ func (c *Client) Session(opts ...SessionOption) *Session {
 	return s
 }
 
-// Get is like [Client.Get], but never returns a state older than the session has seen. [WithMinContext] has no effect.
+// Get is like [Client.Get], but never returns a state older than one that the session has already seen.
+// [WithMinContext] has no effect.
 func (s *Session) Get(ctx context.Context, bucket, key string, opts ...ReadOption) (GetResult, error) {
 	var result GetResult
 	err := s.do(ctx, operation{name: "get", key: Key{bucket, key}}, func(seen CausalContext) (_ CausalContext, err error) {
@@ -107,8 +108,8 @@ func (s *Session) Delete(ctx context.Context, bucket, key string, opts ...Delete
 	})
 }
 
-// Update is like [Client.Update], but never reads a state older than the session has seen. The session records the
-// result.
+// Update is like [Client.Update], but never reads a state older than one that the session has already seen. The session
+// remembers the resulting context.
 func (s *Session) Update(
 	ctx context.Context, bucket, key string, change func(current *Value) (Change, error), opts ...UpdateOption,
 ) (*UpdateResult, error) {
@@ -142,8 +143,8 @@ func (s *Session) write(ctx context.Context, op operation, send func(seen Causal
 	return result, err
 }
 
-// do waits for exclusive access to the key, calls once with the key's causal context, and stores the context that once
-// returns. If once fails without returning a context, the previous context is kept.
+// do waits for exclusive access to the key and runs the callback with the key's causal context. It stores the context
+// that the callback returns. If the callback fails without returning a context, the previous context is kept.
 func (s *Session) do(ctx context.Context, op operation, once func(seen CausalContext) (CausalContext, error)) error {
 	k := s.enter(op.key.normal())
 	defer s.leave(k)

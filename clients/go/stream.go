@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// follow passes each message of a resumable stream to take, until take returns false. open must start a stream that
-// resumes after the last message. If a stream breaks, follow reopens it on the next endpoint, and gives up if it cannot
-// do so within the client's timeout.
+// follow reads a resumable stream and passes each message to the take callback, until the callback returns false. The
+// open callback must start a stream that resumes after the last message received. If the stream breaks, follow reopens
+// it on the next endpoint, and gives up if it cannot do so within the client's timeout.
 func follow[Message any](
 	ctx context.Context, c *Client, op operation,
 	open func(context.Context, *endpoint) (grpc.ServerStreamingClient[Message], error), take func(*Message) (more bool),
@@ -53,9 +53,9 @@ func follow[Message any](
 		}
 		ended := cmp.Or(c.closedError(), ctx.Err())
 		f := failureOf(err, true)
-		// A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so
-		// the stream is reopened with the current one. A token that is rejected before the first message is a permanent
-		// failure.
+		// A node ends a stream when the access token expires. If the stream has delivered a message, its token was
+		// valid at first, so reopen the stream with the client's current token. If the token was rejected before the
+		// first message, the failure is permanent.
 		f.tokenExpired = delivered && f.code == codes.Unauthenticated
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, time.Until(deadline))

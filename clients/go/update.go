@@ -42,8 +42,8 @@ type UpdateResult struct {
 	Value *Value
 	// Context covers Value.
 	Context CausalContext
-	// VersionsHeld is the number of versions that the key held. It is greater than 1 if there is no [Resolver], if
-	// another update is merging the siblings, or if time ran out and the next update will merge them.
+	// VersionsHeld is the number of versions that the key held when Update returned. It is greater than 1 if there is
+	// no [Resolver], if another update is merging the siblings, or if Update ran out of time before merging them.
 	VersionsHeld int
 }
 
@@ -80,17 +80,19 @@ type updateOption func(*update)
 
 func (f updateOption) applyToUpdate(u *update) { f(u) }
 
-// Update reads a key, calls change with its value (nil if absent), and writes the result with the read's causal
-// context, so concurrent writes are never lost. The bucket's [Resolver] merges siblings before change is called, and
-// again after the write if it raced with another. Without a resolver, Update returns a [*ConflictError] if it reads
-// siblings, and leaves in place any siblings that its own write creates.
+// Update performs a read-modify-write that never loses concurrent writes. It reads a key, calls the change function
+// with the value (nil if absent), and writes the result with the read's causal context.
+//
+// The bucket's [Resolver] merges any siblings before the change function is called. If the write races with another
+// write, the resolver also merges the resulting siblings. Without a resolver, Update returns a [*ConflictError] if it
+// reads siblings, and does not merge siblings that its own write creates.
 //
 // Any number of clients can update a key concurrently. Update retries until the deadline of ctx or, if there is none,
 // until the client's timeout (see [WithTimeout]). That timeout also limits each read and write. If time runs out after
-// the change was written, Update succeeds and the next update merges the remaining siblings.
+// the new value was written, Update succeeds and the next update merges the remaining siblings.
 //
-// change may be called more than once, but only if its previous write was definitely not applied. If change returns an
-// error, Update stops and returns that error.
+// The change function may be called more than once, but only if the previous write was definitely not applied. If the
+// function returns an error, Update stops and returns that error.
 func (c *Client) Update(
 	ctx context.Context, bucket, key string, change func(current *Value) (Change, error), opts ...UpdateOption,
 ) (*UpdateResult, error) {
@@ -194,16 +196,16 @@ func (u *update) validate() error {
 	return nil
 }
 
-// readAllVersions is applied last to a read, so that it returns all versions and their data regardless of the client's
-// defaults.
+// readAllVersions makes a read return all versions and their data. It is applied after the other options, so it
+// overrides the client's defaults.
 var readAllVersions = readOption(func(o *kindredv1.ReadOptions) {
 	o.OnConflict = kindredv1.ConflictMode_CONFLICT_MODE_RETURN_ALL
 	o.OmitData = false
 })
 
-// mergeSiblings resolves the versions that raced with an applied write. If another writer has already seen that write,
-// merging is left to that writer. This guarantees that some update always finishes, and that the last one leaves a
-// single version.
+// mergeSiblings merges the siblings that remain after this update's write raced with other writes. If another writer
+// has already built on this update's write, that writer does the merging instead. This rule ensures that racing updates
+// don't keep merging forever, and that the last one to finish leaves a single version.
 func (u *update) mergeSiblings(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
 	updated := &UpdateResult{Context: result.Context, VersionsHeld: result.VersionsHeld}
 	if written.kind == store {

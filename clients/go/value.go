@@ -32,8 +32,9 @@ func (k Key) proto() *kindredv1.Key {
 	return &kindredv1.Key{Bucket: bucket, Group: []byte(group), GroupKey: []byte(k.Key)}
 }
 
-// place splits Bucket into a bucket name and a group. A trailing slash with no group stays in the name, so that the
-// server rejects it. Otherwise, a program that accidentally passed an empty group would access the ungrouped keys.
+// place splits Bucket into a bucket name and a group. If the group is empty, as in "bucket/", the slash stays in the
+// bucket name so that the server rejects the request. Otherwise, a program that accidentally passed an empty group
+// would access the ungrouped keys.
 func (k Key) place() (bucket, group string) {
 	bucket, group, _ = strings.Cut(k.Bucket, "/")
 	if group == "" {
@@ -104,13 +105,15 @@ func (v Value) invalidUTF8() string {
 type Dot struct {
 	// Replica is the random ID of the replica's store.
 	Replica uint64
-	// Epoch changes whenever the replica cannot prove that it remembers its earlier writes to this key.
+	// Epoch identifies a sequence of counters. The replica starts a new epoch whenever it may have forgotten its
+	// earlier writes to this key, so that it never reuses a dot.
 	Epoch uint32
 	// Counter numbers the writes for one key, replica and epoch consecutively, starting at 1.
 	Counter uint64
 }
 
-// Compare orders dots by replica, epoch and counter. The order is the same everywhere, but is unrelated to time.
+// Compare orders dots by replica, epoch and counter. The order is deterministic, but says nothing about which write
+// happened first.
 func (d Dot) Compare(other Dot) int {
 	switch {
 	case d == other:
@@ -163,7 +166,8 @@ type Version struct {
 	Deleted bool
 	// Dot identifies the write that created this version.
 	Dot Dot
-	// Clock covers the writes that the writer had seen, excluding this write.
+	// Clock covers the earlier writes that the writer of this version had seen. It does not cover this version's own
+	// dot.
 	Clock VectorClock
 	// WrittenAt is when the version was created, according to the coordinating replica's hybrid logical clock. It is
 	// never used to order causally related versions.

@@ -60,13 +60,13 @@ type KeyChange struct {
 	Replayed bool
 }
 
-// A Gap means that earlier changes may have been missed. With [WithIncludeCurrent], the watch then redelivers every
-// existing key, and any key that is not redelivered before [*Synced] is gone. Without that option, reread the keys
-// after [*Synced].
+// A Gap means that the watch may have missed changes. With [WithIncludeCurrent], the watch then redelivers every
+// existing key, followed by [*Synced]. Any key that was not redelivered no longer exists. Without that option, wait for
+// [*Synced] and then reread the keys.
 type Gap struct{}
 
-// Synced is delivered once after the watch starts, and once after every gap. Any earlier write that the watch has not
-// delivered is visible to every read at [Quorum].
+// Synced is delivered once after the watch starts, and once after every gap. If a write happened before this event and
+// the watch has not delivered it, any read at [Quorum] will see that write.
 type Synced struct{}
 
 func (*KeyChange) isWatchEvent() {}
@@ -107,8 +107,8 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 	return w
 }
 
-// All yields events until the loop exits or ctx is done. If a node fails, the watch resumes on another node, and it
-// gives up if it cannot resume within the client's timeout (see [WithTimeout]). A later loop continues from
+// All yields events until the loop exits or ctx is done. If a node fails, the watch resumes on another node. The watch
+// fails if it cannot resume within the client's timeout (see [WithTimeout]). A later loop continues from
 // [Watch.ResumeToken].
 func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
@@ -153,10 +153,11 @@ func eventsOf(m *kindredv1.WatchResponse) []WatchEvent {
 	return events
 }
 
-// ResumeToken returns the position after the events that the loop has processed. Pass it to [WithResumeToken] to
-// continue in another watch, through any node. The most recent events may be delivered again.
+// ResumeToken returns a token that marks how far the loop has read. Pass it to [WithResumeToken] to continue in another
+// watch, through any node. The new watch may repeat the most recent events.
 func (w *Watch) ResumeToken() string { return tokenText(w.request.GetResumeToken()) }
 
-// CompleteUntil returns the time up to which the watch has delivered every write that any replica accepted. It is
-// typically 10 to 20 seconds in the past, and is zero until it is known.
+// CompleteUntil returns the time up to which the watch is complete. The watch has delivered every write that any
+// replica accepted between the start of the watch and that time. The time is typically 10 to 20 seconds in the past. It
+// is zero if the server has not reported one yet.
 func (w *Watch) CompleteUntil() time.Time { return w.completeUntil }

@@ -27,7 +27,7 @@ type TouchResult struct {
 	Applied bool
 	// Context covers the stored versions after the touch.
 	Context CausalContext
-	// Report is zero if Applied is false.
+	// Report describes how the write was replicated. It is zero if Applied is false.
 	Report WriteReport
 }
 

@@ -122,7 +122,7 @@ impl BatchWrite {
             let own = own.get_or_insert_with(|| options.clone());
             if own.request_id.is_empty() {
                 own.request_id = batch_id.of_item(index).into();
-                // A caller that supplies the ID may have sent the batch before.
+                // A caller that supplies its own ID may have sent the batch before, so mark the write as a retry.
                 own.retry = given.map(|_| true);
             }
             proto::Mutation { op: Some(op) }
@@ -166,7 +166,7 @@ pub struct BatchResults<T> {
 
 impl<T: Send + 'static> BatchResults<T> {
     fn new<I: Items<Output = T>>(client: Client, items: I) -> Self {
-        // The number of items bounds the channel.
+        // An unbounded channel is safe, because it never holds more than one result per item.
         let (sender, results) = mpsc::unbounded_channel();
         Self {
             total: items.len(),

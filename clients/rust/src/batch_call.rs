@@ -199,7 +199,7 @@ pub(crate) async fn execute<I: Items>(
             item.unknown |= error.outcome() == Some(Outcome::Unknown);
             true
         });
-        // Honor the longest retry delay of any item. An empty batch can also fail.
+        // Honor the longest retry delay. Include the call's own error, because an empty batch has no item errors.
         let slowest = pending
             .iter()
             .filter_map(|item| item.failed.as_ref())
@@ -230,8 +230,8 @@ pub(crate) async fn execute<I: Items>(
     }
 }
 
-/// Makes one attempt at the pending items and delivers the final results. The other items stay pending and keep their
-/// errors.
+/// Makes one attempt to execute the pending items, and delivers each result that is final. Items that need a retry stay
+/// pending, along with their latest errors.
 async fn round<I: Items>(
     items: &I,
     connection: &Connection,

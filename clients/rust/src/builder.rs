@@ -76,8 +76,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Limits how many times an [update](Client::update) starts over or resolves concurrent writes. By default, only
-    /// the [timeout](Self::timeout) limits it.
+    /// Limits how many times an [update](Client::update) starts over or resolves concurrent writes. By default, an
+    /// update keeps trying until it reaches the [timeout](Self::timeout).
     pub fn update_attempts(mut self, attempts: u32) -> Self {
         self.update_attempts = attempts.max(1);
         self

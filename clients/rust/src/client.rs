@@ -233,12 +233,12 @@ impl Client {
         Register::new(self.field(bucket, key))
     }
 
-    /// Returns a handle to a value that keeps the largest number offered to it.
+    /// Returns a handle to a max register, which keeps the largest number written to it.
     pub fn maximum(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Extremum {
         Extremum::new(self.field(bucket, key), Which::Maximum)
     }
 
-    /// Returns a handle to a value that keeps the smallest number offered to it.
+    /// Returns a handle to a min register, which keeps the smallest number written to it.
     pub fn minimum(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Extremum {
         Extremum::new(self.field(bucket, key), Which::Minimum)
     }
@@ -403,7 +403,7 @@ impl Client {
         .await
     }
 
-    /// Returns a connected replica of the key, if direct routing is on and knows one.
+    /// Returns a connected replica of the key, or `None` if direct routing is off or has no such replica.
     pub(crate) async fn replica_for(
         &self,
         key: &proto::Key,

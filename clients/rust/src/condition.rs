@@ -23,7 +23,7 @@ pub enum Condition {
     Present,
     /// The key has not been written since it had this revision.
     Revision(u64),
-    /// The value has exactly this data. It may have changed and changed back since you read it.
+    /// The value has exactly this data. This condition doesn't detect a value that was changed and then changed back.
     Data(Bytes),
 }
 
@@ -59,8 +59,10 @@ pub struct Refused {
     pub context: Context,
     /// The key's current state, if [`OnlyIf::return_current`] requested it.
     pub current: Option<GetResult>,
-    /// `Unknown` if an earlier attempt got no response, so it may have been applied and then replaced. It is never
-    /// `Unknown` with [`Condition::Revision`].
+    /// Whether an earlier attempt may have been applied.
+    ///
+    /// The outcome is `Unknown` if an attempt got no response, because that write may have been applied and then
+    /// replaced. It is never `Unknown` with [`Condition::Revision`].
     pub outcome: Outcome,
 }
 

@@ -24,7 +24,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 const RECONNECT_MIN: Duration = Duration::from_millis(25);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// A connection that lasted this long is considered healthy and is reestablished without backoff.
+/// If a connection stays up this long, it is considered healthy, and the client reconnects without backoff when it
+/// closes.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Supplies the client's token for each call.
@@ -200,7 +201,7 @@ impl Endpoint {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        // No code panics partway through a change, so a poisoned state is still consistent.
+        // Nothing can panic while the state is half updated, so it is safe to ignore a poisoned mutex.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,10 +13,10 @@ use crate::exact::{self, Row};
 use crate::field::{Field, data_type};
 use crate::proto::change::Change;
 
-/// A counter whose concurrent additions all count. Created by [`Client::counter`](crate::Client::counter).
+/// A CRDT counter, which never loses concurrent additions. Created by [`Client::counter`](crate::Client::counter).
 ///
-/// The counter has one call in flight at a time, and combines the additions that arrive during that call into the next
-/// one. To benefit from this, share the counter or its clones between tasks.
+/// The counter makes one call at a time. While a call is in flight, the counter collects further additions and sends
+/// them together in the next call. To benefit from this batching, share the counter or its clones between tasks.
 #[derive(Clone)]
 #[must_use = "a counter does nothing until you call one of its methods"]
 pub struct Counter {
@@ -70,7 +70,8 @@ impl Queue {
     }
 }
 
-/// Returns true if the addition was applied. An error without an outcome means that only reading the value failed.
+/// Returns true if the addition was applied. An error with no outcome means that the addition succeeded but the new
+/// value could not be read.
 fn is_counted(reply: &Result<i64, Error>) -> bool {
     reply
         .as_ref()
@@ -90,10 +91,11 @@ impl Counter {
     /// Makes each addition count exactly once, no matter how often the client retries it. Requires a bucket with
     /// `conflict_policy: linearizable`.
     ///
-    /// If [`add`](Self::add) fails with an [`outcome`](Error::outcome), its amount is excluded from the count once a
-    /// later addition succeeds. The exception is `WriterExpired`, after which earlier additions with the outcome
-    /// `Unknown` may still count. An error without an outcome means that the addition counts but the value could not be
-    /// read.
+    /// If [`add`](Self::add) returns an error that has an [`outcome`](Error::outcome), the next successful addition
+    /// ensures that the failed one is not counted. This guarantee doesn't hold after `WriterExpired`: earlier additions
+    /// with the outcome `Unknown` may then stay in the count.
+    ///
+    /// An error with no outcome means that the addition succeeded but the new value could not be read.
     pub fn exact(self) -> Self {
         Self {
             exact: Some(Arc::default()),
@@ -111,14 +113,14 @@ impl Counter {
 
     /// Adds `amount`, which may be negative, and returns the new value. The value stays within the range of an `i64`.
     ///
-    /// Dropping the future cancels the addition if it hasn't been sent yet. If it has been sent, an exact counter
-    /// undoes it in its next call.
+    /// Dropping the future cancels the addition if it hasn't been sent yet. If the addition has already been sent, an
+    /// [exact](Self::exact) counter undoes it as part of the next call.
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
         let (reply, receiver) = oneshot::channel();
         {
             let mut queue = lock(&self.queue);
             queue.waiting.push_back(Addition { amount, reply });
-            // A task that finished without clearing `sender` was dropped with its runtime.
+            // If `sender` is still set but its task has finished, the task's runtime was shut down. Start a new task.
             if queue.sender.as_ref().is_none_or(JoinHandle::is_finished) {
                 let sender = send_waiting(
                     self.field.clone(),

@@ -73,7 +73,8 @@ fn members_of(value: MergedValue) -> BTreeSet<Bytes> {
     set.members.into_iter().collect()
 }
 
-/// A Boolean flag. Enabling wins over a concurrent disabling. Created by [`Client::flag`](crate::Client::flag).
+/// A Boolean flag, created by [`Client::flag`](crate::Client::flag). If it is enabled and disabled concurrently, it
+/// ends up enabled.
 #[derive(Clone)]
 #[must_use = "a flag does nothing until you call one of its methods"]
 pub struct Flag {
@@ -127,7 +128,8 @@ impl Register {
         Self::new(change(self.field))
     }
 
-    /// Assigns a value and returns the resulting value, which is another client's if its assignment was later.
+    /// Assigns a value and returns the register's resulting value. If another client made a later assignment, the
+    /// result is that client's value.
     pub async fn assign(&self, value: impl Into<Value>) -> Result<Option<Value>, Error> {
         let change = Change::Assign(value.into().into());
         Ok(self.field.change(change).await?.assign.map(Value::from))
@@ -139,8 +141,9 @@ impl Register {
     }
 }
 
-/// The largest or smallest number that any client has offered. Created by [`Client::maximum`](crate::Client::maximum)
-/// or [`Client::minimum`](crate::Client::minimum).
+/// A max register or a min register, which keeps the largest or smallest number written to it.
+///
+/// Created by [`Client::maximum`](crate::Client::maximum) or [`Client::minimum`](crate::Client::minimum).
 #[derive(Clone)]
 #[must_use = "a maximum or minimum does nothing until you call one of its methods"]
 pub struct Extremum {
@@ -165,7 +168,7 @@ impl Extremum {
         Self::new(change(self.field), self.which)
     }
 
-    /// Offers a number and returns the resulting maximum or minimum.
+    /// Stores `number` if it is a new maximum (or minimum), and returns the register's resulting value.
     pub async fn offer(&self, number: i64) -> Result<i64, Error> {
         let change = match self.which {
             Which::Maximum => Change::AtLeast(number),
@@ -175,7 +178,7 @@ impl Extremum {
         Ok(self.number_of(&changed).unwrap_or_default())
     }
 
-    /// Returns the maximum or minimum, or `None` if no number has been offered.
+    /// Returns the maximum or minimum, or `None` if the register has no value yet.
     pub async fn value(&self) -> Result<Option<i64>, Error> {
         Ok(self.number_of(&self.field.read().await?))
     }

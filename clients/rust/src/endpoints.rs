@@ -111,8 +111,8 @@ impl Endpoints {
         let _ = timeout(within, all_attempted).await;
     }
 
-    /// Returns the next usable connection, preferring endpoints other than `avoided`. Waits while endpoints are
-    /// connecting, and fails with the reasons once an attempt has failed for every endpoint.
+    /// Returns the next usable connection, preferring endpoints other than `avoided`. If none is usable, waits for one
+    /// to connect. If every endpoint fails to connect, returns an error that explains why.
     pub(crate) async fn next(&self, avoided: Option<&str>) -> Result<Connection, String> {
         if let Some(connection) = self.usable(avoided) {
             return Ok(connection);

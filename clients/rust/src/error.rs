@@ -105,8 +105,10 @@ impl Error {
         self.0.detail.as_ref()
     }
 
-    /// Returns the outcome of the failed write. Returns `None` if no write failed, because the operation was a read or
-    /// an [update](Self::conflict) that was stored.
+    /// Returns the outcome of the failed write.
+    ///
+    /// Returns `None` if no write failed. That is the case for a read, and for an update that stored its value but then
+    /// failed to resolve a [conflict](Self::conflict).
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         self.0.outcome
@@ -115,7 +117,7 @@ impl Error {
     /// Returns true if retrying the operation can't apply it twice. A write must be retried with the same request ID.
     #[must_use]
     pub fn is_safe_to_retry(&self) -> bool {
-        // Without a detail, retrying is safe: reads have no effect, and every write has a request ID.
+        // An error with no server detail is safe to retry: reads have no effect, and every write has a request ID.
         self.detail().is_none_or(|detail| detail.safe_to_retry)
     }
 
@@ -251,9 +253,9 @@ impl Error {
         self
     }
 
-    /// Marks the failure of an update whose writes all lost to concurrent writes. `read` is the state that the update
-    /// last read. The context in the rejection is unsafe to use, because it covers versions that the update has not
-    /// read.
+    /// Marks the failure of an update that lost every race with other writers. `read` is the state that the update last
+    /// read, and its context replaces the one in the server's error. The server's context is unsafe to write with,
+    /// because it covers versions that the update has not read.
     pub(crate) fn after_lost_races(mut self, read: UnresolvedConflict) -> Self {
         self.0.conflict = Some(read);
         self
@@ -306,7 +308,7 @@ impl Error {
             _ => Outcome::Unknown,
         };
         let transient = match &detail {
-            // The reason is missing, or newer than this client, so the code decides.
+            // The reason is missing or newer than this client, so fall back to the status code.
             Some(detail) if detail.reason() == ErrorReason::Unspecified => {
                 detail.safe_to_retry && code == Code::Unavailable
             }
@@ -344,9 +346,10 @@ impl Error {
             .after(tries, false)
     }
 
-    /// Marks the failure of a stream that has delivered a message. A node ends a stream when its token expires, so such
-    /// a stream is reopened with the current token. A token that is rejected before the first message is a permanent
-    /// failure.
+    /// Records that the stream delivered a message before it failed, which makes an authentication error retryable.
+    ///
+    /// A node ends a stream when the access token expires, and the client then reopens the stream with its current
+    /// token. If the token was rejected before the first message, the failure is permanent.
     pub(crate) fn after_delivery(mut self) -> Self {
         self.0.transient |= self.0.code == Code::Unauthenticated;
         self

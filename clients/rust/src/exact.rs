@@ -10,18 +10,21 @@ use crate::error::Error;
 use crate::field::Field;
 use crate::proto::{ErrorReason, MergedValue, RunningTotal, UpdateResponse, change::Change};
 
-/// The client's copy of the row that the server keeps for an exact [`Counter`](crate::Counter).
+/// The client's copy of the running total that the server keeps for one exact [`Counter`](crate::Counter) handle.
 pub(crate) struct Row {
     writer_id: Bytes,
     sequence: u64,
-    /// The sum of all additions that definitely count.
+    /// The sum of all confirmed additions.
     total: i64,
-    /// True if a failed call may have added more. The next successful call removes that amount.
+    /// True if the server's total may differ from `total`, for example after a failed call. The next successful call
+    /// corrects the server's total.
     uncertain: bool,
 }
 
-/// Adds `amount` by sending the running total of all additions so far. Only one call runs at a time. `abandoned` was
-/// applied for callers that stopped waiting, and is subtracted from the total.
+/// Adds `amount` by sending the running total of all additions so far. Only one call runs at a time.
+///
+/// `abandoned` is the sum of additions that were applied after their callers stopped waiting. It is subtracted from the
+/// total to undo them.
 pub(crate) async fn add(
     field: &Field,
     row: &Mutex<Option<Row>>,
@@ -38,8 +41,8 @@ pub(crate) async fn add(
     }
     let mut is_new = false;
     loop {
-        // Start a new row if the 64-bit total would overflow. An uncertain row must be corrected first, because no
-        // other row can remove its failed additions.
+        // Start a new row if the 64-bit total would overflow. If the old row is uncertain, correct its total first,
+        // because a new row can't undo the old row's failed additions.
         let usable = |row: &Row| row.uncertain || row.total.checked_add(amount).is_some();
         let row = match known.take().filter(usable) {
             Some(row) => row,

@@ -163,7 +163,8 @@ fn timed<R>(message: R, timeout: Duration) -> tonic::Request<R> {
     request
 }
 
-/// Defines the option setters of a data type. The type needs a `field` member and a `with` method that replaces it.
+/// Defines the option setters of a data type. The type must have a member named `field`, and a `with` method that
+/// replaces that member.
 macro_rules! data_type {
     ($name:ident) => {
         impl $name {
@@ -174,7 +175,7 @@ macro_rules! data_type {
                 self.with(|field| $crate::field::Field { path, ..field })
             }
 
-            /// Sets the TTL that applies if a change creates the value. Defaults to the bucket's setting.
+            /// Sets the TTL that the value gets when it is first created. Defaults to the bucket's setting.
             pub fn ttl(self, ttl: std::time::Duration) -> Self {
                 let ttl = Some(ttl);
                 self.with(|field| $crate::field::Field { ttl, ..field })

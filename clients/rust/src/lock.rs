@@ -48,8 +48,8 @@ impl Acquire {
         self
     }
 
-    /// Sets how long to wait for the lock, including through node restarts. Zero makes a single attempt. By default,
-    /// there is no limit.
+    /// Sets how long to wait for the lock. Node restarts don't interrupt the wait. A zero duration makes a single
+    /// attempt. By default, there is no limit.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
@@ -100,7 +100,8 @@ impl Acquire {
         }
     }
 
-    /// `unresolved` is the failure of a put that may have acquired the lock. Retrying with its request ID finds out.
+    /// Makes one attempt to acquire the lock. `unresolved` is the error from an earlier put whose outcome is unknown.
+    /// Retrying with the same request ID reveals whether that put acquired the lock.
     async fn attempt(
         &self,
         holder: &str,
@@ -146,7 +147,8 @@ impl Acquire {
         }
     }
 
-    /// Returns the lock, or `None` if an earlier put started its lease and the lease has since expired.
+    /// Builds the lock after a successful put. Returns `None` if an earlier attempt acquired the lock and the lease has
+    /// already expired.
     async fn taken(
         &self,
         taken: PutResult,
@@ -178,7 +180,7 @@ enum Attempt {
     Held { context: Context, by: String },
 }
 
-/// Returns true if a node restart, a leader change or an overload can cause this failure.
+/// Returns true if the error may be temporary, such as one caused by a node restart, a leader change or an overload.
 fn is_worth_waiting(error: &Error, is_first_try: bool) -> bool {
     // If the first try reaches no node, the address or the TLS settings are probably wrong.
     if is_first_try && error.detail().is_none() && error.outcome() == Some(Outcome::NotApplied) {
@@ -196,12 +198,12 @@ impl IntoFuture for Acquire {
     }
 }
 
-/// A lock that is held until it is released or lost. If you drop it without releasing it, it expires after its
+/// A lock that is held until it is released or lost. If you drop the lock without releasing it, it expires after its
 /// [TTL](Acquire::ttl).
 ///
-/// The lock is a key that the holder puts and then renews with touches. Its safety doesn't depend on synchronized
-/// clocks. The holder measures the TTL from when it sent the last successful touch. The servers measure it from when
-/// that touch arrived, so the key expires after the holder has stopped.
+/// The lock is stored as a key with a TTL, which the holder keeps renewing. Safety doesn't depend on synchronized
+/// clocks. The holder measures the TTL from the time it sent its last successful renewal. The servers measure the TTL
+/// from the time that renewal arrived. The holder therefore considers the lock lost before the key expires.
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
@@ -308,7 +310,7 @@ async fn renew(held: Arc<Held>) {
     let Some(until) = *held.state.borrow() else {
         return;
     };
-    // The lease started when the request was sent, however long the response took.
+    // Measure the lease from when the request was sent, not from when the response arrived.
     let mut next = until
         .checked_sub(held.ttl.saturating_sub(interval))
         .unwrap_or_else(Instant::now);

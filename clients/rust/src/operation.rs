@@ -83,7 +83,7 @@ macro_rules! write_options {
             pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
                 let options = self.request.options.get_or_insert_default();
                 options.request_id = id.into().into();
-                // A caller that supplies the ID may have sent the write before.
+                // Mark the write as a retry, because the caller may have sent this ID before.
                 options.retry = Some(true);
                 self
             }
@@ -168,7 +168,8 @@ impl<T> Put<T> {
         self
     }
 
-    /// Keeps the expiration of the replaced value. If the put replaces several values, it keeps the latest expiration.
+    /// Keeps the expiration of the replaced value. If the put replaces several values, it keeps the expiration that is
+    /// furthest in the future.
     pub fn keep_expiry(mut self) -> Self {
         self.request.expiry = Some(put_request::Expiry::KeepExpiry(true));
         self

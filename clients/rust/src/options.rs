@@ -26,8 +26,8 @@ impl RequestId {
         &self.0
     }
 
-    /// Derives the ID of a batch item as the server does: the last four bytes are combined with the index by XOR. If a
-    /// batch is retried with the same ID, each item is therefore applied once, even if the batch is sent in parts.
+    /// Derives the ID of a batch item: the last four bytes of the batch's ID are combined with the item's index using
+    /// XOR. The server derives IDs the same way, so each item is applied once even if the batch is retried in parts.
     pub(crate) fn of_item(self, index: u32) -> Self {
         Self((u128::from_be_bytes(self.0) ^ u128::from(index)).to_be_bytes())
     }
@@ -122,7 +122,7 @@ impl ReadOptions {
         self
     }
 
-    /// Omits the data of values from the response.
+    /// Omits each value's data from the response.
     pub fn omit_data(mut self) -> Self {
         self.omit_data = true;
         self
@@ -241,7 +241,7 @@ impl From<WriteOptions> for proto::WriteOptions {
             handoff: options.handoff.into(),
             durability: options.durability.into(),
             request_id: options.request_id.map(Bytes::from).unwrap_or_default(),
-            // A caller that supplies the ID may have sent the write before.
+            // A caller that supplies its own ID may have sent the write before, so mark the write as a retry.
             retry: options.request_id.map(|_| true),
         }
     }

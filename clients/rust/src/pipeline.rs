@@ -21,7 +21,8 @@ use crate::request::{self, Call, Request};
 use crate::retry;
 use crate::{Client, Value, results};
 
-/// A group of operations is sent when it reaches either limit, or as soon as the previous group has been sent.
+/// Limits on the operations in one message. A message is sent when it reaches either limit, or as soon as the previous
+/// message has been sent.
 const GROUP_OPERATIONS_MAX: usize = 1_000;
 const GROUP_BYTES_MAX: usize = 1024 * 1024;
 
@@ -74,13 +75,14 @@ struct Inner {
 struct OpenStream {
     /// The queue of operations to send.
     entries: mpsc::UnboundedSender<Entry>,
-    /// The token that the stream was opened with, or an older one.
+    /// The client's access token, read just before the stream was opened. If the token was renewed at that moment, the
+    /// stream may be using a newer one.
     token: Token,
 }
 
 type Token = Option<MetadataValue<Ascii>>;
 
-/// A queued operation. The permits bound the number of entries.
+/// A queued operation. Each one holds an in-flight permit, which limits the length of the queue.
 struct Entry {
     operation: operation::Op,
     timeout: Duration,
@@ -147,7 +149,7 @@ impl Pipeline {
     pub async fn close(&self) {
         let inner = &*self.inner;
         let all = u32::try_from(inner.in_flight).unwrap_or(u32::MAX);
-        // This fails only if another call has closed the pipeline, and that call has waited for the operations.
+        // This fails only if another call to `close` has already waited for the operations and closed the pipeline.
         if let Ok(permits) = inner.permits.acquire_many(all).await {
             inner.permits.close();
             permits.forget();
@@ -300,7 +302,8 @@ impl fmt::Debug for Pipeline {
 /// closes. Then fails the remaining operations with the stream's status.
 async fn drive(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entry>) {
     let waiting = Waiting::default();
-    // One group can wait while another is being written. The next group grows during that time.
+    // The channel holds one group of operations while another is being written. New operations accumulate in the
+    // meantime and form the next group.
     let (groups, requests) = mpsc::channel(1);
     let status = {
         let mut responses = pin!(read(&connection, requests, &waiting));
@@ -333,7 +336,7 @@ async fn write(
     let mut next_id = 0;
     while entries.recv_many(&mut queued, GROUP_OPERATIONS_MAX).await > 0 {
         // One response message wakes many callers, which are about to queue their next operations. Yield so that those
-        // go in one message, which costs the node much less than separate messages.
+        // operations can be sent in one message, which is much cheaper for the node than separate messages.
         yield_now().await;
         while queued.len() < GROUP_OPERATIONS_MAX
             && let Ok(entry) = entries.try_recv()

@@ -18,7 +18,8 @@ use crate::{Client, request};
 /// The minimum interval between fetches of a bucket's table.
 const REFRESH_MIN: Duration = Duration::from_secs(1);
 
-/// The longest that an operation waits for its bucket's first table. It never waits more than half its remaining time.
+/// How long an operation may wait for its bucket's placement table to be fetched for the first time. The wait is also
+/// capped at half of the operation's remaining time.
 const FIRST_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long to wait for connections to the replicas before using a new table.
@@ -40,9 +41,11 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Returns the key's 64-bit position on the ring. This is the xxh64 hash, with seed 0, of the bucket, a zero byte
-    /// and the key. For a key in a group, the hash input is the bucket, the byte 1, the group's length as one byte, and
-    /// the group.
+    /// Returns the key's 64-bit position on the ring.
+    ///
+    /// The token is an xxh64 hash with seed 0. The input is the bucket name, a zero byte and the key. For a key in a
+    /// group, the input is the bucket name, a `0x01` byte, the length of the group name as one byte, and the group
+    /// name.
     #[must_use]
     pub fn token(bucket: &str, key: &[u8]) -> u64 {
         Self::token_of(&request::key(bucket, key))
@@ -178,8 +181,8 @@ struct Table {
 }
 
 impl Router {
-    /// Returns the key's first connected replica, or `None` if the caller should use any endpoint. Waits briefly for
-    /// the bucket's first table.
+    /// Returns the key's first connected replica, or `None` if the caller should use any endpoint. If the bucket's
+    /// placement table has not been fetched yet, waits briefly for it.
     pub(crate) async fn replica_for(
         &self,
         client: &Client,

@@ -26,13 +26,15 @@ pub trait Request: Clone + Send + Sync + 'static {
     /// Returns the operation's key.
     fn key(&self) -> &proto::Key;
 
-    /// Sets the causal context. A read returns at least the versions that it covers, and a write replaces them.
+    /// Sets the causal context. A read returns at least the versions that the context covers, and a write replaces
+    /// those versions.
     fn continue_from(&mut self, seen: &Context);
 
     /// Returns the write's request ID, assigning one if necessary. Returns `None` for a read.
     fn identify(&mut self) -> Option<RequestId>;
 
-    /// Marks a write as possibly applied already, so that a node that has forgotten it doesn't treat it as new.
+    /// Marks a write as a retry of an attempt that may have been applied. Without the mark, a node that has forgotten
+    /// the request ID would treat the write as new.
     fn mark_retry(&mut self);
 
     /// Sends the request as a unary call.
@@ -86,8 +88,8 @@ pub(crate) fn key_range(place: String) -> proto::KeyRange {
 
 /// Splits `bucket/group` at the first slash.
 ///
-/// A name with nothing after the slash is left intact, so the server rejects it. Otherwise, a program that passed an
-/// empty group by mistake would access the ungrouped keys.
+/// If the group is empty, as in `bucket/`, the slash stays in the bucket name so that the server rejects the request.
+/// Otherwise, a program that passed an empty group by mistake would access the ungrouped keys.
 pub(crate) fn split_place(place: String) -> (String, Option<Bytes>) {
     if let Some((bucket, group)) = place.split_once('/')
         && !group.is_empty()

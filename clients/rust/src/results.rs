@@ -97,9 +97,10 @@ pub struct PutResult {
     pub context: Context,
     /// The unique identifier of the new version.
     pub dot: Dot,
-    /// The number of versions, including deletions, that the coordinating replica held right after the write. More than
-    /// 1 means that there are siblings to read and resolve. 0 means unknown, such as for a write that was replayed from
-    /// memory.
+    /// The number of versions, including deletions, that the coordinating replica held right after the write.
+    ///
+    /// A count above 1 means that there are siblings to read and resolve. The count is 0 if it is unknown, for example
+    /// when the server answers a retry with a cached result.
     pub versions_held: u32,
     /// Details of how the write was replicated.
     pub report: WriteReport,
@@ -173,7 +174,7 @@ pub struct WriteReport {
     pub acked: u32,
     /// The number of hints that were stored for unavailable replicas.
     pub hinted: u32,
-    /// The number of acknowledgments in `acked` that followed an fsync.
+    /// How many of the replicas counted in `acked` had fsynced the write.
     pub synced: u32,
     /// True if the server recognized the request ID and returned the earlier write's result without writing again.
     pub replayed: bool,
@@ -225,7 +226,7 @@ impl From<proto::GetResponse> for GetResult {
         let report = response.report.unwrap_or_default().into();
         let revision = response.revision;
         let mut versions: Vec<Version> = response.versions.into_iter().map(Version::from).collect();
-        // Go by the versions instead of the `state` field, which could claim a value that the response lacks.
+        // Check the versions rather than the `state` field, which could indicate a value even if the response has none.
         match versions.pop() {
             None => Self::Absent(Absent {
                 context,

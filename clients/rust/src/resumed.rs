@@ -31,7 +31,7 @@ pub(crate) trait Resumable: Send + Sync + 'static {
 
 /// The items of a stream, across reconnections. Dropping it ends the current call.
 pub(crate) struct Items<M, T> {
-    /// Makes the calls while the items are polled.
+    /// The future that makes the gRPC calls. It runs only while the items are being polled.
     driver: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     messages: mpsc::Receiver<Result<M, Error>>,
     split: fn(&mut M) -> Vec<T>,
@@ -44,7 +44,8 @@ pub(crate) struct Items<M, T> {
     reader: Arc<Reader>,
 }
 
-/// Tracks the consumer of the items. Calls make no progress while the consumer is processing an item.
+/// Tracks whether the consumer is waiting for an item. The gRPC call makes no progress while the consumer is busy
+/// processing one.
 struct Reader {
     is_waiting: AtomicBool,
     returned_at: Mutex<Instant>,
@@ -105,7 +106,8 @@ impl<M: Send + 'static, T> Items<M, T> {
             if let Some(item) = self.left.next() {
                 return Poll::Ready(Some(Ok(item)));
             }
-            // Advance only on the next poll, so a consumer that stops at an item receives it again on resume.
+            // Mark the message as consumed only when the consumer polls for another item. A consumer that stops while
+            // processing an item then receives that item again when it resumes.
             if let Some(message) = self.given.take() {
                 self.used = Some(message);
             }

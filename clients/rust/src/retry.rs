@@ -20,13 +20,13 @@ pub(crate) struct Budget {
     pub(crate) deadline: Instant,
 }
 
-/// The retry state of an operation. Operations that can't use [`run`] use it directly.
+/// The retry state of an operation. Operations that can't use [`run`] manage this state themselves.
 pub(crate) struct Attempts {
     kind: Kind,
     budget: Budget,
     backoff: Backoff,
     made: u32,
-    /// True if any attempt may have been applied. The result of a later attempt doesn't rule that out.
+    /// True if any attempt may have been applied. It stays true even if a later attempt is definitely rejected.
     unknown: bool,
     failed_at: Option<String>,
 }
@@ -43,8 +43,8 @@ impl Attempts {
         }
     }
 
-    /// Returns a connection for the next attempt. The first attempt uses the given replica, if any. Otherwise, it uses
-    /// the next endpoint.
+    /// Returns a connection for the next attempt. The first attempt uses `replica` if one is given and connected. All
+    /// other attempts use the next endpoint.
     pub(crate) async fn connection(
         &mut self,
         endpoints: &Endpoints,

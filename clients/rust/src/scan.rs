@@ -19,7 +19,8 @@ use crate::{Client, Error, GetResult, ReadOptions, proto, request};
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Entry {
-    /// The key. Pass it to `get`, `delete` and other methods together with the scanned or watched bucket or group.
+    /// The key's name. To use it with `get`, `delete` or another method, pass the same bucket or group that you scanned
+    /// or watched.
     pub key: Bytes,
     /// The key's state.
     pub state: KeyState,
@@ -37,7 +38,7 @@ pub enum KeyState {
     Merged(proto::MergedValue),
 }
 
-/// The progress of a scan. A resumed scan includes the progress before its resume token.
+/// The progress of a scan, including any progress made before it was resumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ScanProgress {
@@ -77,7 +78,7 @@ impl Client {
     pub fn scan(&self, bucket: impl Into<String>) -> Scan {
         let request = ScanRequest {
             range: Some(request::key_range(bucket.into())),
-            // A scan reads all keys at one level, so the defaults for single-key reads don't apply.
+            // Of the client's default read options, only the consistency level applies to scans.
             options: Some(self.inner.read.clone().only_strength().into()),
             ..ScanRequest::default()
         };
@@ -209,9 +210,11 @@ impl<T> ScanResults<T> {
         self.items.next().await
     }
 
-    /// Returns a token for [`Scan::resume`] that works on any node. The scan resumes after the results that were
-    /// returned before the last call to `next`. Some keys may repeat, because the server sends one token for many keys.
-    /// No keys repeat once a scan with a limit has returned `None`.
+    /// Returns a token for [`Scan::resume`] that works on any node.
+    ///
+    /// The token does not cover the result returned by the latest call to `next`. The resumed scan may also repeat
+    /// earlier keys, because the server sends one token per batch of keys. No keys are repeated if this scan reached
+    /// its limit and `next` returned `None`.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();

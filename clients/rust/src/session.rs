@@ -12,9 +12,10 @@ use crate::{Change, Client, Context, Update, Value, proto};
 /// The maximum number of keys that a session remembers.
 const KEYS_MAX: usize = 10_000;
 
-/// A sequence of causally related operations. A session never reads a state of a key that is older than one it has read
-/// or written, and its writes replace exactly the versions that it has seen. This holds at any consistency level and
-/// through any node.
+/// A sequence of causally related operations.
+///
+/// Once a session has read or written a key, it never reads an older state of that key. Its writes replace exactly the
+/// versions that it has seen. These guarantees hold at any consistency level and through any node.
 ///
 /// The session remembers the context of the last response for each key, so its operations don't take a context.
 /// Operations on the same key run one at a time. The first write to a key that the session has not read is a blind

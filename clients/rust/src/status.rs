@@ -39,7 +39,7 @@ pub(crate) fn detail_of(status: &Status) -> Option<ErrorDetail> {
 pub(crate) fn type_mismatch(message: &str, context: Bytes) -> Status {
     let detail = ErrorDetail {
         reason: ErrorReason::TypeMismatch.into(),
-        // A write returns the current value only if it was rejected.
+        // If the response is to a write, the write was rejected, because only rejected writes return a value.
         write_outcome: WriteOutcome::NotApplied.into(),
         safe_to_retry: true,
         context,
@@ -64,7 +64,7 @@ pub(crate) fn with_detail(code: Code, message: &str, detail: &ErrorDetail) -> St
 pub(crate) fn is_broken_connection(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::Internal => status.source().is_some(),
-        // This has no source if the stream ended without a status.
+        // Don't require a source error here, because tonic provides none when a stream ends without a status.
         Code::Unknown => true,
         _ => false,
     }

@@ -41,8 +41,10 @@ pub struct Updated {
     pub value: Option<Value>,
     /// The context that covers the value.
     pub context: Context,
-    /// The number of versions that the key held, or 0 if unknown. More than 1 means that there is no resolver, that
-    /// other updates are merging the versions, or that time ran out and the next update will merge them.
+    /// The number of versions that the key held when the update finished, or 0 if unknown.
+    ///
+    /// The count is above 1 if there is no resolver, if other updates are merging the siblings, or if this update ran
+    /// out of time before merging them.
     pub versions_held: u32,
 }
 
@@ -304,8 +306,10 @@ impl Updater<'_> {
         }
     }
 
-    /// Resolves the siblings of the update's write, unless another writer has seen that write and will merge them
-    /// instead. Some update therefore always finishes, and the last one leaves a single version.
+    /// Merges the siblings that remain after this update's write raced with other writes.
+    ///
+    /// If another writer has already built on this update's write, that writer does the merging instead. This rule
+    /// ensures that racing updates don't keep merging forever, and that the last one to finish leaves a single version.
     async fn resolve_siblings(
         &self,
         value: Option<Value>,
@@ -346,8 +350,8 @@ impl Updater<'_> {
             if updated.versions_held <= 1 || conflict.versions.iter().any(seen) {
                 return Ok(updated);
             }
-            // The merged value keeps the latest expiration. It needs a new request ID, because the first write used the
-            // caller's.
+            // The merged value inherits the latest expiration of the siblings. This write needs a new request ID,
+            // because the first write used the caller's ID.
             let expiry = Some(put_request::Expiry::KeepExpiry(true));
             let options = self.write.clone().without_request_id();
             let value = updated.value.clone();
@@ -407,7 +411,7 @@ impl Races {
     /// Waits for a random delay that grows with each lost race, so that the writers don't collide again. Returns false
     /// if there is no time left.
     ///
-    /// Writers collide when their rounds overlap, so the initial ceiling of the delay is the duration of this round.
+    /// Writers collide when their read-write rounds overlap, so the maximum delay starts at the duration of one round.
     async fn pause(&mut self) -> bool {
         let longest = self.round_began.elapsed() * (1 << self.lost.min(10));
         self.lost += 1;

@@ -47,7 +47,8 @@ impl fmt::Debug for Context {
 pub struct Dot {
     /// The random ID of the replica's store.
     pub replica: u64,
-    /// Changes whenever the replica can't prove that it remembers its earlier writes to the key.
+    /// Identifies a sequence of counters. The replica starts a new epoch whenever it may have forgotten its earlier
+    /// writes to the key, so that it never reuses a dot.
     pub epoch: u32,
     /// The write's sequence number for this key, replica and epoch. It starts at 1 and has no gaps.
     pub counter: u64,
@@ -82,8 +83,8 @@ impl VectorClock {
 pub struct Stamp {
     /// The unique identifier of the write that created the version.
     pub dot: Dot,
-    /// The writes that the writer had seen, excluding this one. Version A precedes version B if B's clock covers A's
-    /// dot.
+    /// The earlier writes that the writer of this version had seen. Version A precedes version B if B's clock covers
+    /// A's dot. The clock doesn't cover this version's own dot.
     pub clock: VectorClock,
     /// The creation time, from the coordinating replica's hybrid logical clock. It is informational, and is not used to
     /// order causally related versions.

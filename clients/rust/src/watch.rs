@@ -23,11 +23,13 @@ pub enum WatchEvent {
     /// A key changed. The entry has its new state, including siblings, or `Absent` if it was deleted. A watch may skip
     /// intermediate states or deliver a state twice.
     Changed(Entry),
-    /// Earlier changes may be missing. With [`Watch::include_current`], all existing keys follow, and any key that
-    /// doesn't arrive before `Synced` is gone. Without it, read the keys again after `Synced`.
+    /// The watch may have missed changes.
+    ///
+    /// With [`Watch::include_current`], the watch then redelivers every existing key, followed by `Synced`. Any key
+    /// that was not redelivered no longer exists. Without that option, wait for `Synced` and then read the keys again.
     Gap,
-    /// Sent once after the watch starts and once after every gap. Any earlier write that the watch has not delivered is
-    /// visible to every `QUORUM` read.
+    /// Sent once after the watch starts and once after every gap. If a write happened before this event and the watch
+    /// has not delivered it, any `QUORUM` read will see that write.
     Synced,
 }
 
@@ -103,7 +105,7 @@ impl Watch {
         self
     }
 
-    /// Omits the data of values from the events.
+    /// Omits each value's data from the events.
     pub fn omit_data(mut self) -> Self {
         self.request.omit_data = true;
         self
@@ -183,16 +185,20 @@ impl WatchEvents {
         self.items.next().await
     }
 
-    /// Returns a token for [`Watch::resume`] that works on any node. The watch resumes after the events that were
-    /// returned before the last call to `next`. The most recent events may repeat.
+    /// Returns a token for [`Watch::resume`] that works on any node.
+    ///
+    /// The token does not cover the event returned by the latest call to `next`, so the resumed watch may repeat that
+    /// event and other recent ones.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();
         used.map_or(&self.begun_at, |message| &message.resume_token)
     }
 
-    /// Returns a time such that the watch has delivered every write that any replica had accepted by then. It is
-    /// usually 10 to 20 seconds in the past. Returns `None` if it is not known yet.
+    /// Returns the time up to which the watch is complete, or `None` if the server has not reported one yet.
+    ///
+    /// The watch has delivered every write that any replica accepted between the start of the watch and that time. The
+    /// time is usually 10 to 20 seconds in the past.
     #[must_use]
     pub fn complete_until(&self) -> Option<SystemTime> {
         self.items.used.as_ref()?.complete_until?.try_into().ok()

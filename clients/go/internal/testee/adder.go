@@ -9,7 +9,8 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// An adder increments an exact counter in a loop. One runner request per increment would cost more than the increment.
+// An adder increments an exact counter in a loop. If the runner requested each increment separately, the requests would
+// take longer than the increments.
 type adder struct {
 	acknowledged, unknown atomic.Int64
 

@@ -11,7 +11,8 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// errEmptyBatch mimics the server's error for an empty batch. The client has no item to report that error on.
+// errEmptyBatch mimics the server's error for an empty batch. The client reports errors per item, so it reports none
+// for an empty batch.
 var errEmptyBatch = &kindred.Error{
 	Op: "batch", Code: codes.InvalidArgument, Reason: kindred.ReasonInvalidRequest, Message: "the batch is empty", SafeToRetry: true,
 }
@@ -65,7 +66,8 @@ func batchWrite(client *kindred.Client, r *request) (work, error) {
 	}, nil
 }
 
-// itemsOf returns a batch's results in index order. If every item failed with the call's error, it returns that error.
+// itemsOf returns a batch's results in index order. If the whole call failed, so that every item has the same error,
+// itemsOf returns that error instead.
 func itemsOf[T any](items iter.Seq[kindred.BatchItem[T]], size int, render func(T) object) (any, error) {
 	results := make([]object, size)
 	failures := make(map[error]int)

@@ -32,7 +32,7 @@ func run() error {
 			out.write(response{ID: r.ID, Error: unimplemented(err.Error())})
 			continue
 		}
-		// Prepare requests in order, because a later request may use what this one creates, or cancel it.
+		// Prepare requests in order, because a later request may cancel this one or use an object that it creates.
 		work := t.prepare(&r)
 		running.Go(func() { out.write(work()) })
 	}

@@ -9,8 +9,8 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// security returns the TLS options for the files that the environment names. Without KINDRED_CA, the client uses
-// plaintext.
+// security returns the TLS options, using the file paths in environment variables. If KINDRED_CA is unset, the client
+// uses plaintext.
 func security() ([]kindred.Option, error) {
 	ca := os.Getenv("KINDRED_CA")
 	if ca == "" {
