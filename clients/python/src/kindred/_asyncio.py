@@ -1,4 +1,4 @@
-"""Executes steps on the event loop."""
+"""Executes the I/O steps of operations on the asyncio event loop."""
 
 from __future__ import annotations
 
@@ -159,7 +159,7 @@ class Connections:
         return client_closed(error)
 
     def _when_cancelled(self, error: asyncio.CancelledError) -> Failure:
-        # Closing a channel cancels its calls. That raises CancelledError even if the task wasn't canceled.
+        # Closing a channel cancels its calls, which raises CancelledError even if the task wasn't canceled.
         if not self._closed or _task_is_cancelled():
             raise error
         return Failure(grpc.StatusCode.CANCELLED, "the client closed during the call", cause=error)

@@ -9,7 +9,7 @@ from kindred.errors import ClientClosedError, KindredError, Outcome
 
 FIRST_DELAY_S = 0.025
 DELAY_MAX_S = 1.0
-# An attempt with less time left than this would only hit the deadline.
+# Don't start an attempt with less time left than this, because it would just time out.
 _ATTEMPT_MIN_S = 0.005
 
 
@@ -86,5 +86,5 @@ def _is_less_informative(failure: Failure, before: Failure) -> bool:
     if failure.no_connection and before.no_connection:
         # A configuration error is more useful than a report that another node is down.
         return before.no_connection.misconfigured and not failure.no_connection.misconfigured
-    # The client's own deadline interrupted this attempt.
+    # A timeout at the client's own deadline says nothing about what went wrong.
     return failure.code is grpc.StatusCode.DEADLINE_EXCEEDED and failure.detail is None

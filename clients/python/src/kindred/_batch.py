@@ -151,7 +151,7 @@ class Batch(Generic[R]):
 
     @contextmanager
     def clock_stopped(self) -> Iterator[None]:
-        """Excludes the time that the caller spends processing results from the batch's timeout."""
+        """Pauses the batch's timeout while the caller processes results."""
         stopped_at = self._operations.clock()
         try:
             yield
@@ -249,6 +249,6 @@ def _options_of(message: kv_pb2.Mutation) -> types_pb2.WriteOptions:
 
 
 def _item_id(batch_id: bytes, index: int) -> bytes:
-    # Matches the server's derivation, so any client that resends a batch ID produces the same item IDs.
+    # Derive the ID as the server does, so that a resent batch gets the same item IDs from any client.
     last = int.from_bytes(batch_id[-4:], "big") ^ index
     return batch_id[:-4] + last.to_bytes(4, "big")

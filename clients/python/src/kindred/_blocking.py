@@ -1,4 +1,4 @@
-"""Executes steps on the calling thread."""
+"""Executes the I/O steps of operations on the calling thread."""
 
 from __future__ import annotations
 
@@ -231,7 +231,11 @@ class Connections:
         return methods
 
     def _watch(self, endpoint: int, *, connect: bool = False) -> None:
-        """Monitors a connection until it is ready, and then stops because gRPC polls for the state."""
+        """Monitors a connection until it is ready.
+
+        Monitoring stops at that point, because gRPC keeps polling a channel for as long as it has a
+        subscriber.
+        """
         with self._lock:
             channel = self._channels.get(endpoint)
             if channel is None or endpoint in self._watches:

@@ -1,4 +1,4 @@
-"""CRDT operations as steps, shared by the blocking and asyncio clients."""
+"""CRDT operations, written as generators that the blocking and asyncio clients share."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NOTHING = types_pb2.MergedValue()
 
 
 class _Row:
-    """The client's copy of one writer's row in an exact counter."""
+    """The state that an exact counter stores for one writer (a "row"), as known to the client."""
 
     __slots__ = ("process", "sequence", "total", "uncertain", "writer_id")
 
@@ -35,7 +35,7 @@ class _Row:
         self.sequence = 0
         # The sum of all confirmed additions.
         self.total = 0
-        # True if a failed call may have been counted. The next successful call removes that call's amount.
+        # True if a failed call may have changed the stored total. The next successful call corrects it.
         self.uncertain = False
 
 
@@ -83,7 +83,7 @@ class Field:
         return self._exact
 
     def give_up(self, amount: int) -> None:
-        """Makes the next call subtract an amount that was counted after its caller was canceled."""
+        """Makes the next call subtract an addition that was applied even though it was canceled."""
         self._given_up += amount
 
     def add(self, amount: int) -> Steps[int]:
@@ -105,12 +105,13 @@ class Field:
             if row is None or row.process != os.getpid() or not (row.uncertain or _fits(row.total + amount)):
                 first = yield from self._change_total(kv_pb2.RunningTotal())
                 row = self._row = _Row(first.writer_id)
-            # Confirm this row's total first, because a new row can't undo an uncertain addition here.
+            # If the total would overflow here, a failed call may have changed this row. A new row can't undo
+            # that change, so resend this row's confirmed total before starting a new row.
             confirm_only = not _fits(row.total + amount)
             total = row.total if confirm_only else row.total + amount
             row.sequence += 1
             request = kv_pb2.RunningTotal(writer_id=row.writer_id, sequence=row.sequence, total=total)
-            # Set the flag before the call, in case the caller is canceled while it waits.
+            # Mark the row as uncertain before the call, in case the caller is canceled while waiting.
             before, row.uncertain = row.uncertain, True
             try:
                 response = yield from self._change_total(request)
@@ -120,7 +121,8 @@ class Field:
                 if error.reason is not Reason.WRITER_EXPIRED:
                     raise
                 self._row = None
-                # A new row can't undo an uncertain addition, so the caller must see the error.
+                # If a failed addition may have been counted in the expired row, a new row can't undo it.
+                # Report the error in that case instead of retrying.
                 if is_new or row.uncertain:
                     raise
                 is_new = True
@@ -194,7 +196,7 @@ class Field:
 
 
 class Sum(Generic[F]):
-    """The combined amount that one call adds to a counter. All contributors wait for `future`."""
+    """The total of several additions that are sent in one call. Their callers all wait for `future`."""
 
     __slots__ = ("amount", "future", "sent")
 

@@ -59,10 +59,11 @@ class Endpoints:
     def pick(self, replicas: Sequence[int] = (), tried: Sequence[int] = ()) -> int:
         """Returns the endpoint for the next attempt.
 
-        The first choice is the first of `replicas` that is neither broken nor tried. The second is the
-        next configured endpoint in round-robin order, preferring endpoints that work and then endpoints
-        that this operation hasn't just tried. If all configured endpoints are broken, for example because
-        their nodes left the cluster, any working discovered endpoint is used.
+        Uses the first endpoint in `replicas` that isn't broken and hasn't been tried. If there is none,
+        uses the next configured endpoint in round-robin order. Among the configured endpoints, working
+        ones come first, and ties go to those that this operation hasn't tried recently. If all configured
+        endpoints are broken, for example because their nodes left the cluster, uses any working discovered
+        endpoint.
         """
         for replica in replicas:
             if self._states[replica] is not Reachability.BROKEN and replica not in tried:

@@ -70,12 +70,12 @@ class Failure:
 
     @property
     def transient(self) -> bool:
-        """True if a retry is safe and may succeed. Every write has a request ID."""
+        """True if a retry is safe and may succeed. Writes qualify because they all have request IDs."""
         if self.token_expired:
             return True
         if self.detail is not None:
             if self.detail.reason is Reason.UNSPECIFIED:
-                # The reason is missing, or newer than this client, so the code decides.
+                # The reason is missing or unknown to this client, so fall back on the status code.
                 return self.detail.safe_to_retry and self.code is grpc.StatusCode.UNAVAILABLE
             return self.detail.safe_to_retry and self.detail.reason in _TRANSIENT
         return self.broken

@@ -1,7 +1,8 @@
-"""Lock operations as steps. A lock is a key with a TTL that its holder keeps renewing.
+"""Lock operations for both clients. A lock is a key with a TTL that the holder keeps renewing.
 
-Safety doesn't depend on synchronized clocks. The holder stops working `ttl` after it sent the last
-successful touch. The key expires later, because the servers count from the arrival of that touch.
+Safety doesn't depend on synchronized clocks. The holder renews the lock by touching the key, and measures
+the TTL from the time the last successful touch was sent. The servers measure the TTL from the time that
+touch arrived. The holder therefore always considers the lock lost before the key expires.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Holding:
     context: Context
     token: int
     until: float
-    """The time on `operations.clock` until which no other client can hold the lock."""
+    """The end of the lease, as measured by `operations.clock`. Until then, the lock is exclusive."""
     released: bool = False
 
     @property
@@ -62,7 +63,7 @@ def take(
     seconds = ttl.total_seconds()
     if seconds <= 0:
         raise InvalidRequestError(f"ttl must be greater than 0 seconds, got {seconds}")
-    # A response that arrives after the lock has expired is useless.
+    # Time out each call after one TTL. If a response took any longer, the lease might already have expired.
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
     wait_until = None if wait is None else operations.clock() + wait.total_seconds()
@@ -98,7 +99,10 @@ class _Acquisition:
     ttl: timedelta
     holder: str
     unresolved: KindredError | None = None
-    """The error from a put that may have acquired the lock. A retry with its request ID resolves it."""
+    """The error from an earlier put that may have acquired the lock.
+
+    The next attempt reuses that put's request ID to find out whether the put was applied.
+    """
 
     def attempt(self) -> Steps[Holding | CompareResult]:
         operations, bucket, name, ttl = self.operations, self.bucket, self.name, self.ttl
@@ -116,7 +120,8 @@ class _Acquisition:
             raise
         if not isinstance(taken, NotApplied):
             holding = Holding(operations, bucket, name, ttl, taken.context, taken.revision or 0, until)
-            # After a retry, the lease may have started with an earlier put, and may have ended since.
+            # An earlier attempt may have acquired the lock, so the lease may already have expired. In that
+            # case, renew it to find out.
             retried = taken.report.replayed or request_id is not None
             if not retried or (yield from _touch(holding, operations)):
                 return holding
@@ -125,7 +130,7 @@ class _Acquisition:
 
 
 def _is_transient(error: KindredError, *, first_try: bool) -> bool:
-    """Returns True if a node restart, a leader change or an overload can cause this failure."""
+    """Returns True if the failure may be temporary, as during a restart, leader change or overload."""
     if isinstance(error, ClientClosedError):
         return False
     # If the first try reaches no node, the address or the TLS settings are probably wrong.
@@ -140,7 +145,7 @@ def keep(holding: Holding) -> Steps[None]:
     """Renews the lock periodically. Returns when the lock is lost or released."""
     operations = holding.operations
     interval = holding.ttl.total_seconds() * _TOUCH_AFTER
-    # The lease started `ttl` before `until`.
+    # Schedule the first renewal one interval after the start of the lease.
     due = holding.until - holding.ttl.total_seconds() + interval
     while True:
         yield Sleep(max(0.0, min(due, holding.until) - operations.clock()))

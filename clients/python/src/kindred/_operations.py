@@ -1,4 +1,4 @@
-"""Single-key operations as steps, shared by the blocking and asyncio clients."""
+"""Single-key operations, written as generators that the blocking and asyncio clients share."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from kindred.values import Context, GetResult, PutResult, TouchResult, ValueLike
 # The write options for linearizable buckets. They override the client's defaults.
 EXACT = WriteOptions(Consistency.LINEARIZABLE, Handoff.STRICT, Durability.SYNC_QUORUM)
 
-# The time limit for fetching a placement. Without a placement, operations use round-robin routing.
+# The time limit for fetching a bucket's placement table. Without the table, routing is round-robin.
 _PLACEMENT_TIMEOUT_S = 1.0
 
 

@@ -30,7 +30,8 @@ GROUP_BYTES_MAX = 1024 * 1024
 OPERATION_BYTES_MAX = 4 * 1024 * 1024
 # The interval between checks for operations that have timed out.
 TICK_S = 0.1
-# A grace period after the deadline. The server times out slightly earlier and returns a more useful error.
+# How long to keep waiting for a response after an operation's deadline. The server's own timeout error
+# arrives at about the deadline, and is more informative than the client's.
 _OVERDUE_S = 0.02
 
 S = TypeVar("S")
@@ -212,7 +213,7 @@ class PipelineCore(Generic[S]):
         return completed
 
     def tick(self) -> tuple[list[Completion[S]], list[tuple[Stream[S], bool]]]:
-        """Fails overdue operations and assigns the retries that are due to streams, as `submit` does."""
+        """Fails overdue operations. If a retry is due, assigns it to a stream, as `submit` does."""
         now = self._operations.clock()
         completed: list[Completion[S]] = []
         for stream in [*self._streams.values(), *self._retiring]:

@@ -67,7 +67,10 @@ class Placements:
         return placement.replica_ids(token_of(bucket, key)) if placement else []
 
     def should_fetch(self, bucket: str, now: float) -> bool:
-        """Returns True if the caller should fetch the placement, and holds off other callers if so."""
+        """Returns True if the caller should fetch the placement.
+
+        After returning True for a bucket, this method returns False for that bucket for the next second.
+        """
         bucket = bucket_name(bucket)
         if bucket in self._placements and bucket not in self._stale:
             return False

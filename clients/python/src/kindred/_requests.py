@@ -92,7 +92,8 @@ class Requests:
         ttl: timedelta | None,
         write: WriteOptions | None,
     ) -> kv_pb2.UpdateRequest:
-        # Always use a new request ID. The server would drop a change that reuses another change's ID.
+        # Always use a new request ID, because the server would treat a reused ID as a retry and drop the
+        # change.
         options = replace(write or self._write, request_id=None)
         return kv_pb2.UpdateRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),

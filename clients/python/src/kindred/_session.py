@@ -1,4 +1,4 @@
-"""Tracks the latest context of each key in a session, so that reads never return an older state."""
+"""Tracks a session's latest context for each key, which provides monotonic reads."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ class SessionOperations:
                 write=write,
             )
         except ConflictError as error:
-            # The session has seen these versions, which may include its own write.
+            # Remember the conflicting versions, because one of them may be this update's own write.
             self._remember(name, error.context)
             raise
         self._remember(name, result.context)

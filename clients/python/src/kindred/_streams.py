@@ -75,9 +75,9 @@ class ResumedStream(ABC, Generic[R]):
         """Returns the delay before resuming. Raises on a permanent failure or when `timeout` elapses."""
         operations = self._operations
         failure = failure or Failure(grpc.StatusCode.UNAVAILABLE, "the server ended the stream")
-        # A node ends a stream when its token expires. If the stream has delivered a message, the token was
-        # valid, so the stream is reopened with the current one. A token that is rejected before the first
-        # message is a permanent failure.
+        # A node ends a stream when the stream's access token expires. If the stream has delivered a message,
+        # its token was valid at first, so reopen the stream with the client's current token. If the token is
+        # rejected before the first message, the failure is permanent.
         if self._delivered and failure.code is grpc.StatusCode.UNAUTHENTICATED:
             failure = replace(failure, token_expired=True)
         if failure.broken:
@@ -96,7 +96,8 @@ class ResumedStream(ABC, Generic[R]):
 def key_range(bucket: str, bounds: RangeOptions) -> types_pb2.KeyRange:
     prefix, start, end = bounds.get("prefix", b""), bounds.get("start", b""), bounds.get("end", b"")
     key = _wire.key_bytes
-    # An empty group selects only ungrouped keys. Grouped keys would be returned without their group's name.
+    # An empty group selects only ungrouped keys. Grouped keys are left out because results have no
+    # group name.
     name, group = _wire.split_place(bucket)
     return types_pb2.KeyRange(
         bucket=name, group=group.encode(), prefix=key(prefix), start=key(start), end=key(end)

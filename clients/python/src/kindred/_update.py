@@ -51,7 +51,7 @@ _LOST_RACE = frozenset(
     {Reason.TOO_MANY_SIBLINGS, Reason.CONFLICT, Reason.KEY_EXISTS, Reason.CONTEXT_NOT_REACHED}
 )
 
-# A fast attempt can finish before the clock advances.
+# The minimum duration of an attempt. A fast attempt can otherwise measure as zero on a coarse clock.
 _ATTEMPT_MIN_S = 0.001
 
 
@@ -74,7 +74,8 @@ def update(
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
     read = read or ReadOptions(consistency=Consistency.QUORUM)
     if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
-        # The context also covers what such a read omits, so the write would replace unseen data.
+        # Such a read omits data that its context still covers, so the write would replace data that `change`
+        # never saw.
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
     for _ in _attempt_numbers(settings.update_attempts):
         races.start_attempt()
@@ -128,8 +129,9 @@ def _merge_siblings(
 ) -> Steps[UpdateResult]:
     """Merges any siblings of the stored write until one version is left.
 
-    An update returns as soon as another writer has seen its version, because that writer merges next. As a
-    result, some update always finishes, and the last one leaves a single version.
+    The update stops merging as soon as another writer has seen the version that this update wrote. That
+    writer then takes over the merge. As a result, at least one of the concurrent updates always finishes,
+    and the last one to finish leaves a single version.
     """
     # The caller's request ID applies only to the first write.
     write = replace(write, request_id=None) if write else None
@@ -138,7 +140,7 @@ def _merge_siblings(
     context = stored.context
     failed: Exception | None = None
     for _ in _attempt_numbers(operations.settings.update_attempts):
-        # The pause lets one of the concurrent updates merge the siblings for all of them.
+        # Back off first, so that one of the racing updates can merge the siblings on behalf of the others.
         if result.versions_held <= 1 or not (yield from races.pause()):
             return result
         races.start_attempt()
@@ -152,7 +154,7 @@ def _merge_siblings(
                 return result
             stored = yield from _store(operations, bucket, key, value, context, keep_expiry=True, write=write)
         except Exception as error:
-            # This includes resolver errors. The caller must always learn that the write is stored.
+            # Catch resolver errors too, because the caller must always learn that the write was applied.
             if isinstance(error, KindredError):
                 if _lost_race(error):
                     failed = error
@@ -189,8 +191,8 @@ class _Races:
     def pause(self) -> Steps[bool]:
         """Waits for a random, exponentially growing delay. Returns False if there is no time left.
 
-        Writers race when one starts during another's read and write, so the backoff starts at the duration
-        of the last attempt.
+        Two writers race when their read-modify-write attempts overlap. The upper bound of the delay
+        therefore starts at the duration of the last attempt.
         """
         now = self._operations.clock()
         attempt_took = max(now - self._attempt_started, _ATTEMPT_MIN_S)

@@ -174,11 +174,12 @@ class AsyncClient(BaseClient):
         Siblings are merged by `resolver`, which defaults to the client's resolver for the bucket. If the
         key has siblings and there is no resolver, this method raises `ConflictError`.
 
-        Any number of clients can update a key concurrently. Each one retries until its `timeout` elapses.
-        The timeout also limits each read and each write.
+        Any number of clients can update a key concurrently. Each client retries until its `timeout`
+        elapses. The timeout also limits each read and each write.
 
-        The new value expires as with `put`. A value that merges siblings expires when the last of them
-        would have. `read` must not omit versions or data.
+        The expiration options work as in `put`. If the update merges siblings after its write, the merged
+        value keeps the latest expiration time among those siblings. The `read` options must not omit
+        versions or data.
         """
         return await self._connections.run(
             _update.update(
@@ -210,7 +211,10 @@ class AsyncClient(BaseClient):
     async def put_if_absent(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[PutIfAbsentOptions]
     ) -> CompareResult:
-        """Stores a value if the key is absent. Only one concurrent caller succeeds and gets a true result."""
+        """Stores a value if the key is absent. The result is truthy if the value was stored.
+
+        If several clients try at the same time, only one succeeds.
+        """
         steps = self._operations.put_if_absent(bucket, key, value, options)
         return await self._connections.run(steps)
 
@@ -259,10 +263,10 @@ class AsyncClient(BaseClient):
         An `exact` counter requires a bucket with `conflict_policy: linearizable`. It counts each addition
         once, no matter how often the client retries.
 
-        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded
-        as soon as a later `add` succeeds. The exception is WRITER_EXPIRED, after which earlier additions
-        with the outcome UNKNOWN may count. The outcome NONE means that the addition counts, but the new
-        value couldn't be read.
+        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, the next successful
+        `add` ensures that the failed one isn't counted. However, after a WRITER_EXPIRED error, earlier
+        additions with the outcome UNKNOWN may remain in the total. If `add` fails with the outcome NONE,
+        the addition was counted, but the new value couldn't be read.
         """
         return AsyncCounter(Field(self._operations, bucket, key, exact=exact, **options), self._connections)
 
@@ -279,11 +283,11 @@ class AsyncClient(BaseClient):
         return AsyncRegister(Field(self._operations, bucket, key, **options), self._connections)
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """Returns a maximum, which keeps the largest number that any client offers."""
+        """Returns a max register, which keeps the largest number that any client offers."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_least")
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """Returns a minimum, which keeps the smallest number that any client offers."""
+        """Returns a min register, which keeps the smallest number that any client offers."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_most")
 
     # ---- Many keys ------------------------------------------------------------------------
@@ -291,7 +295,10 @@ class AsyncClient(BaseClient):
     def batch_get(
         self, keys: Iterable[tuple[str, str | bytes]], *, read: ReadOptions | None = None
     ) -> AsyncIterator[BatchItem[GetResult]]:
-        """Reads up to 1,000 (bucket, key) pairs. Yields the results in any order when each call ends."""
+        """Reads up to 1,000 keys, given as (bucket, key) pairs.
+
+        Results are yielded in no particular order, after the RPC that fetched them has finished.
+        """
         return self._connections.run_batch(_batch.batch_get(self._operations, list(keys), read))
 
     def batch_write(
@@ -299,8 +306,8 @@ class AsyncClient(BaseClient):
     ) -> AsyncIterator[BatchItem[PutResult]]:
         """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until you iterate over the result. Results are yielded in any order when each call
-        ends.
+        Nothing is sent until you iterate over the result. Results are yielded in no particular order,
+        after the RPC that returned them has finished.
         """
         return self._connections.run_batch(_batch.batch_write(self._operations, list(mutations), write))
 
@@ -335,8 +342,8 @@ class AsyncClient(BaseClient):
     def session(self, *, keys_max: int = SESSION_KEYS_MAX) -> AsyncSession:
         """Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
 
-        The session remembers the `keys_max` most recently used keys. For a key that it has evicted, it
-        guarantees no more than a new session does.
+        The session remembers the `keys_max` most recently used keys. It treats an evicted key as if it had
+        never seen that key.
         """
         return AsyncSession(self, keys_max)
 
@@ -365,7 +372,10 @@ class AsyncSession:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value that replaces the versions this session has seen, or writes blindly if none."""
+        """Stores a value, replacing the versions that this session has seen.
+
+        The write is blind if the session hasn't seen the key.
+        """
         async with self._locks.take(session_key(bucket, key)):
             steps = self._operations.put(
                 bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
@@ -373,7 +383,10 @@ class AsyncSession:
             return await self._connections.run(steps)
 
     async def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
+        """Deletes the versions of a key that this session has seen.
+
+        The delete is blind if the session hasn't seen the key.
+        """
         async with self._locks.take(session_key(bucket, key)):
             return await self._connections.run(self._operations.delete(bucket, key, write=write))
 
@@ -390,7 +403,7 @@ class AsyncSession:
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """Like `AsyncClient.update`, but never starts from a state older than this session has seen."""
+        """Like `AsyncClient.update`, but the read is never older than what this session has seen."""
         async with self._locks.take(session_key(bucket, key)):
             steps = self._operations.update(
                 bucket,

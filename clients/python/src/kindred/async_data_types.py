@@ -18,11 +18,11 @@ class _AsyncDataType:
 
 
 class AsyncCounter(_AsyncDataType):
-    """A counter that includes all concurrent additions.
+    """A CRDT counter. Concurrent additions are never lost.
 
     Share one object between tasks. While a call is in flight, the counter combines further additions into
-    the next call. For this reason, canceling a waiting task doesn't undo its addition. Only an exact
-    counter undoes it, no later than the next call.
+    the next call. Because calls are shared, canceling a waiting task doesn't undo that task's addition. An
+    exact counter is the exception: it undoes the canceled addition by the end of its next call.
     """
 
     def __init__(self, field: Field, connections: Connections) -> None:
@@ -35,7 +35,7 @@ class AsyncCounter(_AsyncDataType):
         total = self._last
         if total is None or not total.take(amount):
             total = self._last = self._begin(amount, total)
-        # Unlike awaiting the task directly, asyncio.wait doesn't cancel it when the caller is canceled.
+        # Use asyncio.wait so that canceling this caller doesn't cancel the shared task.
         try:
             await asyncio.wait([total.future])
         except asyncio.CancelledError:
@@ -80,8 +80,8 @@ class AsyncCounter(_AsyncDataType):
 class AsyncSharedSet(_AsyncDataType):
     """A set of strings. An addition wins over a concurrent removal.
 
-    Each method makes one call, regardless of the number of members, and so does ``async for``. To use `in`
-    or `len`, fetch the set with ``await tags.members()``.
+    Each method makes one call to the server, regardless of the number of members. An ``async for`` loop
+    also makes one call. To use `in` or `len`, first fetch the set with `members()`.
     """
 
     async def add(self, member: str) -> None:
@@ -154,6 +154,6 @@ class AsyncExtremum(_AsyncDataType):
 
 
 def _seen(task: asyncio.Task[int]) -> None:
-    # Retrieve the exception, or asyncio logs it if all the waiting tasks were canceled.
+    # Retrieve the exception. Otherwise, asyncio would log it as unhandled if all callers were canceled.
     if not task.cancelled():
         task.exception()

@@ -18,7 +18,7 @@ class AsyncLock:
     """A lock that is held until it is released or lost. A background task renews it.
 
     A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
-    the protected resource, which must reject any token that is smaller than one it has seen.
+    the protected resource. The resource must remember the highest token it has seen and reject lower ones.
     """
 
     def __init__(self, connections: Connections, holding: Holding) -> None:
@@ -36,7 +36,10 @@ class AsyncLock:
         return self._holding.held and not self.lost.is_set()
 
     async def release(self) -> None:
-        """Releases the lock, and is safe to call if it was lost. If the call fails, the lock expires."""
+        """Releases the lock. This is safe even if the lock was lost.
+
+        If the release fails, the lock expires after its TTL.
+        """
         self._holding.released = True
         self._renewer.cancel()
         self.lost.set()

@@ -69,7 +69,7 @@ class Client(BaseClient):
         self._connections = Connections(endpoints, tls, token)
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
-        """Returns a client whose operations `cancellation` can cancel. It shares these connections."""
+        """Returns a client that shares this client's connections and can be canceled by `cancellation`."""
         other = copy.copy(self)
         other._cancellation = cancellation
         return other
@@ -172,11 +172,12 @@ class Client(BaseClient):
         Siblings are merged by `resolver`, which defaults to the client's resolver for the bucket. If the
         key has siblings and there is no resolver, this method raises `ConflictError`.
 
-        Any number of clients can update a key concurrently. Each one retries until its `timeout` elapses.
-        The timeout also limits each read and each write.
+        Any number of clients can update a key concurrently. Each client retries until its `timeout`
+        elapses. The timeout also limits each read and each write.
 
-        The new value expires as with `put`. A value that merges siblings expires when the last of them
-        would have. `read` must not omit versions or data.
+        The expiration options work as in `put`. If the update merges siblings after its write, the merged
+        value keeps the latest expiration time among those siblings. The `read` options must not omit
+        versions or data.
         """
         steps = _update.update(
             self._operations,
@@ -208,7 +209,10 @@ class Client(BaseClient):
     def put_if_absent(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[PutIfAbsentOptions]
     ) -> CompareResult:
-        """Stores a value if the key is absent. Only one concurrent caller succeeds and gets a true result."""
+        """Stores a value if the key is absent. The result is truthy if the value was stored.
+
+        If several clients try at the same time, only one succeeds.
+        """
         steps = self._operations.put_if_absent(bucket, key, value, options)
         return self._connections.run(steps, self._cancellation)
 
@@ -257,10 +261,10 @@ class Client(BaseClient):
         An `exact` counter requires a bucket with `conflict_policy: linearizable`. It counts each addition
         once, no matter how often the client retries.
 
-        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded
-        as soon as a later `add` succeeds. The exception is WRITER_EXPIRED, after which earlier additions
-        with the outcome UNKNOWN may count. The outcome NONE means that the addition counts, but the new
-        value couldn't be read.
+        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, the next successful
+        `add` ensures that the failed one isn't counted. However, after a WRITER_EXPIRED error, earlier
+        additions with the outcome UNKNOWN may remain in the total. If `add` fails with the outcome NONE,
+        the addition was counted, but the new value couldn't be read.
         """
         return Counter(
             Field(self._operations, bucket, key, exact=exact, **options),
@@ -285,13 +289,13 @@ class Client(BaseClient):
         )
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """Returns a maximum, which keeps the largest number that any client offers."""
+        """Returns a max register, which keeps the largest number that any client offers."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_least"
         )
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """Returns a minimum, which keeps the smallest number that any client offers."""
+        """Returns a min register, which keeps the smallest number that any client offers."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_most"
         )
@@ -301,7 +305,10 @@ class Client(BaseClient):
     def batch_get(
         self, keys: Iterable[tuple[str, str | bytes]], *, read: ReadOptions | None = None
     ) -> Iterator[BatchItem[GetResult]]:
-        """Reads up to 1,000 (bucket, key) pairs. Yields the results in any order when each call ends."""
+        """Reads up to 1,000 keys, given as (bucket, key) pairs.
+
+        Results are yielded in no particular order, after the RPC that fetched them has finished.
+        """
         batch = _batch.batch_get(self._operations, list(keys), read)
         return self._connections.run_batch(batch, self._cancellation)
 
@@ -310,8 +317,8 @@ class Client(BaseClient):
     ) -> Iterator[BatchItem[PutResult]]:
         """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until you iterate over the result. Results are yielded in any order when each call
-        ends.
+        Nothing is sent until you iterate over the result. Results are yielded in no particular order,
+        after the RPC that returned them has finished.
         """
         batch = _batch.batch_write(self._operations, list(mutations), write)
         return self._connections.run_batch(batch, self._cancellation)
@@ -347,8 +354,8 @@ class Client(BaseClient):
     def session(self, *, keys_max: int = SESSION_KEYS_MAX) -> Session:
         """Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
 
-        The session remembers the `keys_max` most recently used keys. For a key that it has evicted, it
-        guarantees no more than a new session does.
+        The session remembers the `keys_max` most recently used keys. It treats an evicted key as if it had
+        never seen that key.
         """
         return Session(self, keys_max)
 
@@ -365,7 +372,7 @@ class Session:
         self._queues = _KeyQueues()
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
-        """Returns a view of this session whose operations `cancellation` can cancel."""
+        """Returns a view of this session that can be canceled by `cancellation`."""
         other = copy.copy(self)
         other._client = self._client.with_cancellation(cancellation)
         return other
@@ -385,14 +392,20 @@ class Session:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value that replaces the versions this session has seen, or writes blindly if none."""
+        """Stores a value, replacing the versions that this session has seen.
+
+        The write is blind if the session hasn't seen the key.
+        """
         steps = self._operations.put(
             bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
         )
         return self._run_queued(bucket, key, steps)
 
     def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
+        """Deletes the versions of a key that this session has seen.
+
+        The delete is blind if the session hasn't seen the key.
+        """
         return self._run_queued(bucket, key, self._operations.delete(bucket, key, write=write))
 
     def update(
@@ -408,7 +421,7 @@ class Session:
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """Like `Client.update`, but never starts from a state older than this session has seen."""
+        """Like `Client.update`, but the read is never older than what this session has seen."""
         steps = self._operations.update(
             bucket,
             key,
@@ -425,7 +438,10 @@ class Session:
     def _run_queued(
         self, bucket: str, key: str | bytes, steps: Steps[T], unsent: Outcome = Outcome.NOT_APPLIED
     ) -> T:
-        """Runs `steps` after earlier operations on the key. The steps read the context only then."""
+        """Runs `steps` after earlier operations on the key have finished.
+
+        `steps` is a generator, so it doesn't look up the session's context for the key until it runs.
+        """
         client = self._client
         with self._queues.take(session_key(bucket, key)) as ticket:
             with client._cancellation._covers(ticket) if client._cancellation else nullcontext():

@@ -24,9 +24,10 @@ class NotApplied:
     context: Context
     """A context that covers the key's current state."""
     outcome: Outcome
-    """UNKNOWN if an earlier attempt got no response, and so may have been applied and then overwritten.
+    """UNKNOWN if an earlier attempt got no response, and NOT_APPLIED otherwise.
 
-    The outcome is never UNKNOWN if the condition is a revision.
+    An attempt that got no response may have been applied and then overwritten. However, the outcome is
+    never UNKNOWN if the condition is a revision.
     """
 
     def __bool__(self) -> bool:

@@ -30,7 +30,7 @@ class _DataType:
 
 
 class Counter(_DataType):
-    """A counter that includes all concurrent additions.
+    """A CRDT counter. Concurrent additions are never lost.
 
     Share one object between threads. While a call is in flight, the counter combines further additions
     into the next call.
@@ -65,7 +65,8 @@ class Counter(_DataType):
             if before is not None:
                 before.future.exception()  # Waits for the previous call without raising its error.
         except BaseException:
-            # The interrupt applies only to this thread. Others may need this call, so a new thread makes it.
+            # Only this thread was interrupted. Other threads may be waiting for this call, so make the call
+            # from a new thread.
             threading.Thread(target=self._send, args=(total, before), daemon=True).start()
             raise
         try:
@@ -75,7 +76,8 @@ class Counter(_DataType):
         except Exception as error:
             total.future.set_exception(error)
         except BaseException:
-            # The interrupt applies only to this thread. Other threads that share the call get an error.
+            # Only this thread was interrupted. Report a regular error to the other threads that share the
+            # call.
             with self._lock:
                 total.send()
             total.future.set_exception(

@@ -44,7 +44,7 @@ class Reason(enum.Enum):
     REQUEST_FORGOTTEN = 30
     """The retry came too late to determine whether the first attempt was applied."""
     WRITER_EXPIRED = 31
-    """An exact counter has expired its record of this client."""
+    """The server has discarded the state that an exact counter kept for this client."""
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
@@ -55,7 +55,10 @@ class Outcome(enum.Enum):
     """Whether a write that failed may have been applied."""
 
     NONE = 0
-    """No write failed. The call was a read, or an `update` that is stored (`ConflictError.applied`)."""
+    """No write failed.
+
+    The call was a read, or an `update` whose write was applied (see `ConflictError.applied`).
+    """
     NOT_APPLIED = 1
     """The write did not happen and will never become visible."""
     UNKNOWN = 2
@@ -181,7 +184,7 @@ class ConflictError(KindredError):
         super().__init__(
             message,
             code=grpc.StatusCode.FAILED_PRECONDITION,
-            # A stored write is neither NOT_APPLIED nor UNKNOWN.
+            # The outcome describes a failed write, so it is NONE if the write was applied.
             outcome=Outcome.NONE if applied else Outcome.NOT_APPLIED,
             safe_to_retry=not applied,
         )

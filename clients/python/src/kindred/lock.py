@@ -18,7 +18,7 @@ class Lock:
     """A lock that is held until it is released or lost. A background thread renews it.
 
     A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
-    the protected resource, which must reject any token that is smaller than one it has seen.
+    the protected resource. The resource must remember the highest token it has seen and reject lower ones.
     """
 
     def __init__(self, connections: Connections, holding: Holding) -> None:
@@ -37,7 +37,10 @@ class Lock:
         return self._holding.held and not self.lost.is_set()
 
     def release(self) -> None:
-        """Releases the lock, and is safe to call if it was lost. If the call fails, the lock expires."""
+        """Releases the lock. This is safe even if the lock was lost.
+
+        If the release fails, the lock expires after its TTL.
+        """
         self._holding.released = True
         self._released.cancel()
         self.lost.set()

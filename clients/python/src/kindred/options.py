@@ -175,9 +175,9 @@ class CompareAndDeleteOptions(TypedDict, total=False):
     present: bool
     """Requires that the key has a value."""
     revision: int | None
-    """Requires that the key hasn't been written since the response that had this revision."""
+    """Requires that the key is still at this revision, which comes from an earlier response."""
     data: bytes | str | None
-    """Requires that the value has exactly this data. The value may have changed and then changed back."""
+    """Requires that the value has exactly this data, even if it was changed and then changed back."""
     return_current: bool
     """If the condition is false, also returns the key's current state."""
     request_id: bytes | None

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 class Pipeline:
     """Sends operations without waiting for earlier results, and combines ready operations into one message.
 
-    Each method returns a future as soon as fewer than `in_flight` operations are pending. Operations are
-    unordered, even on the same key, so wait for a put before you send a get that must see it. The futures
-    can't be canceled.
+    Each method blocks until fewer than `in_flight` operations are pending, and then returns a future.
+    Operations are unordered, even on the same key. If a get must see a put, wait for the put to complete
+    before you send the get. The futures can't be canceled.
     """
 
     def __init__(self, connections: Connections, operations: Operations, in_flight: int = IN_FLIGHT) -> None:

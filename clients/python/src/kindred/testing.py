@@ -96,7 +96,7 @@ def _check_strategy(resolver: Resolver, values: SearchStrategy[ValueLike], cases
 
 
 def _check_case(resolver: Resolver, drawn: Sequence[tuple[ValueLike | None, int]]) -> None:
-    """Checks the laws for (value, second of writing) pairs. A value of None is a deletion."""
+    """Checks the laws for siblings given as (value, timestamp in seconds) pairs. None is a deletion."""
     versions = [
         Version(
             None if value is None else _wire.value_of(value),

@@ -73,9 +73,12 @@ class Version(NamedTuple):
     """The stored value, or None if the key was deleted or the value has expired."""
     dot: Dot
     clock: tuple[Dot, ...]
-    """The vector clock of the writes that the writer had seen. An entry covers counters 1 to `counter`."""
+    """The vector clock of the writes that the writer had seen.
+
+    Each entry covers one replica's writes in one epoch, from 1 up to the entry's `counter`.
+    """
     written_at: datetime
-    """The coordinating replica's hybrid clock time, in UTC. It doesn't indicate the order of versions."""
+    """The coordinating replica's hybrid clock time, in UTC. It doesn't indicate causal order."""
     expire_time: datetime | None = None
 
     @property
@@ -109,7 +112,7 @@ class ReadReport(NamedTuple):
 
 
 class WriteReport(NamedTuple):
-    """The progress of a write at the time of the response. It continues to all replicas afterward."""
+    """A write's replication status when the response was sent. Replication continues afterward."""
 
     achieved: Consistency | None
     """The consistency level that was met, or None if the request specified a number of replicas."""
@@ -262,7 +265,7 @@ class WriteStatus(enum.Enum):
     NOT_SEEN = 2
     """None of the queried replicas holds the write. It may still be in flight, or may have been replaced.
 
-    If the level was ALL and the key hasn't been written since, the write wasn't applied.
+    If the lookup used the level ALL and no later write has changed the key, the write wasn't applied.
     """
 
 
@@ -286,8 +289,8 @@ class UpdateResult:
     versions_held: int
     """The number of versions that the key held, or 0 if the number is unknown or nothing was written.
 
-    It exceeds 1 if there is no resolver, if another client is merging the siblings, or if the update timed
-    out and left them for the next update.
+    Siblings can remain if there is no resolver, if another client is merging them, or if this update timed
+    out before merging them.
     """
 
 

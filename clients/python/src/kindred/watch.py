@@ -32,18 +32,19 @@ class Changed:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A notice that the watch may have missed earlier changes.
+    """A notice that the watch may have missed changes.
 
-    With `include_current`, the watch then delivers every existing key, so a key that doesn't arrive before
-    `Synced` has been deleted. Without it, read the keys after `Synced` arrives.
+    If `include_current` is set, the watch now delivers every existing key. Any key that doesn't arrive
+    before the next `Synced` has been deleted. If `include_current` isn't set, reread the keys after the
+    next `Synced`.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """A notice that the watch has caught up. It arrives once after the start and once after every gap.
+    """A notice that the watch has caught up. It arrives once at the start and once after each gap.
 
-    Any earlier write that the watch hasn't delivered is visible to every QUORUM read.
+    Every write made before this notice is either delivered by the watch or visible to a QUORUM read.
     """
 
 
@@ -71,9 +72,10 @@ class BaseWatch(ResumedStream[WatchEvent]):
     def __init__(self, operations: Operations, request: watch_pb2.WatchRequest) -> None:
         super().__init__(operations, request)
         self.complete_until: datetime | None = None
-        """The watch has delivered every write that any replica accepted before this time.
+        """The time up to which the watch is complete, or None if that time isn't known yet.
 
-        It typically lags by 10 to 20 seconds, and is None until it is known.
+        The watch has delivered every write that any replica accepted between the start of the watch and
+        this time. The time is typically 10 to 20 seconds in the past.
         """
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:

@@ -127,8 +127,8 @@ public final class AsyncConditionalWrites {
   }
 
   /**
-   * Returns the outcome of a write whose condition was false. For a revision condition, the server
-   * knows whether an earlier attempt was applied.
+   * Returns the outcome of a write whose condition was false. The outcome is never unknown for a
+   * revision condition, because the server can tell whether an earlier attempt was applied.
    */
   private WriteOutcome outcome(Attempts attempts) {
     return attempts.maybeApplied() && !(condition instanceof Condition.Revision)

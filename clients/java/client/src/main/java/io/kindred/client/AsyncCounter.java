@@ -21,13 +21,16 @@ public final class AsyncCounter {
 
   private final AsyncDataTypes field;
 
-  /** Sends the request that adds a sum. */
+  /** Sends one request that adds the given amount to the counter. */
   private final LongFunction<CompletableFuture<Long>> call;
 
-  /** Receives each amount that was counted after its caller canceled. */
+  /** Called with the amount of any addition that was applied even though its caller canceled it. */
   private final LongConsumer undo;
 
-  /** Additions that have not been sent yet. Guards itself and {@link #inFlight}. */
+  /**
+   * Additions that have not been sent yet. The queue's monitor guards both the queue and {@link
+   * #inFlight}.
+   */
   private final Queue<Addition> waiting = new ArrayDeque<>();
 
   private boolean inFlight;
@@ -96,8 +99,9 @@ public final class AsyncCounter {
   }
 
   /**
-   * Dequeues as many additions as fit in one change. If there are none, the next addition starts a
-   * new request.
+   * Moves as many waiting additions as fit in one request into {@code together}, and returns their
+   * sum. If no additions are waiting, clears {@link #inFlight} so that the next addition starts a
+   * request.
    */
   private long takeWaiting(List<Addition> together) {
     synchronized (waiting) {

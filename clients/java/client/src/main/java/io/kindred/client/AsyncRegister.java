@@ -18,7 +18,8 @@ public final class AsyncRegister {
    * Assigns a value.
    *
    * @param value the new value
-   * @return the resulting value, which is another client's if that assignment was later
+   * @return the register's value after the call, which may come from a more recent assignment by
+   *     another client
    */
   public CompletableFuture<Optional<Value>> assign(Value value) {
     return field.change(

@@ -85,8 +85,8 @@ record AttemptFailure(
   }
 
   /**
-   * Returns a copy for an operation whose stream ended. It omits the error detail, which describes
-   * the stream rather than the operation.
+   * Returns a copy of this stream failure for one of the stream's operations. The copy omits the
+   * error detail, which describes the stream rather than the operation.
    */
   AttemptFailure ofStream() {
     return new AttemptFailure(code, message, Optional.empty(), sent, broken, endpoint, cause);
@@ -146,7 +146,10 @@ record AttemptFailure(
     return Optional.empty();
   }
 
-  /** Checks the description, because gRPC has no status code for a broken connection. */
+  /**
+   * Detects a broken connection from the status description, because gRPC has no status code for
+   * this case.
+   */
   private static boolean isConnectionBroken(Status status) {
     String description = Optional.ofNullable(status.getDescription()).orElse("");
     return status.getCause() instanceof IOException

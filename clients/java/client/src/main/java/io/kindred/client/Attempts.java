@@ -20,7 +20,10 @@ final class Attempts {
   private int made;
   private boolean maybeApplied;
 
-  /** A configuration error, which is more useful to report than other endpoints being down. */
+  /**
+   * The latest configuration error from any attempt. It is reported in preference to a later
+   * connection failure, because it is more useful to the caller.
+   */
   private Optional<String> misconfiguration = Optional.empty();
 
   private Attempts(
@@ -81,7 +84,7 @@ final class Attempts {
     return exception(failure);
   }
 
-  /** Records the possible effect of an attempt without deciding whether to retry. */
+  /** Records whether a failed attempt may have been applied, without deciding whether to retry. */
   void note(AttemptFailure failure) {
     maybeApplied |= write && failure.writeOutcome() == WriteOutcome.UNKNOWN;
     failure

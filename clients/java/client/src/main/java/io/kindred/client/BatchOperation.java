@@ -179,7 +179,7 @@ final class BatchOperation<Q, R, T> {
     }
   }
 
-  /** Fails every pending item, with the outcome of that item's own attempts. */
+  /** Fails every pending item. Each item's write outcome is based on that item's own attempts. */
   private void giveUp(AttemptFailure failure) {
     if (!anyDone) {
       result.completeExceptionally(whole.finallyFailed(failure));

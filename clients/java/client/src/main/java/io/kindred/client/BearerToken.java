@@ -13,7 +13,7 @@ import java.util.function.Supplier;
 /** Attaches a bearer token to each call. It fetches the token every time, since tokens expire. */
 record BearerToken(Supplier<String> token) implements ClientInterceptor {
 
-  /** The call option in which a long-lived call records the token that it was opened with. */
+  /** A call option that lets a long-lived call remember which token it was opened with. */
   static final CallOptions.Key<Sent> SENT = CallOptions.Key.create("kindred-sent-token");
 
   private static final Metadata.Key<String> AUTHORIZATION =
@@ -45,7 +45,7 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
       try {
         return renewed.getAsBoolean();
       } catch (RuntimeException e) {
-        // No token is available. The next call requests one again and fails if there is still none.
+        // The token supplier threw. The next call asks it again, and fails if it still throws.
         return true;
       }
     }

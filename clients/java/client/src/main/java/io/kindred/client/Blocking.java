@@ -47,7 +47,10 @@ final class Blocking {
     }
   }
 
-  /** Gives the error the calling thread's stack trace, which is more useful than the callback's. */
+  /**
+   * Replaces the error's stack trace with that of the calling thread, which is more useful than the
+   * stack trace of a gRPC callback.
+   */
   private static RuntimeException thrownHere(Throwable error) {
     if (error instanceof Error serious) {
       throw serious;

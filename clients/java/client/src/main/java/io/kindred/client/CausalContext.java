@@ -7,9 +7,10 @@ import java.util.Base64;
  * An opaque token of at most 4 KiB that records which versions of a key a client has seen.
  *
  * <p>Every response includes a context, even if the key is absent. A write with a context replaces
- * exactly the versions that it covers. A read with a {@linkplain ReadOptions.Builder#minContext
- * minimum context} never returns an older state. You can store a context or send it to another
- * process, but it is valid only for the key that it came from.
+ * exactly the versions that the context covers. A read with a {@linkplain
+ * ReadOptions.Builder#minContext minimum context} never returns a state older than that context.
+ * You can store a context or send it to another process, but a context is valid only for the key
+ * that it came from.
  */
 public final class CausalContext implements Causality {
 

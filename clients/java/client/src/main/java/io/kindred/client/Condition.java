@@ -17,7 +17,8 @@ public sealed interface Condition {
   record Revision(long revision) implements Condition {}
 
   /**
-   * Requires that the value has exactly this data. It may have changed and changed back.
+   * Requires that the current value has exactly this data. The condition also holds if the value
+   * was changed and then changed back.
    *
    * @param data the expected data
    */
@@ -52,7 +53,8 @@ public sealed interface Condition {
   }
 
   /**
-   * Requires that the value has exactly this data. It may have changed and changed back.
+   * Requires that the current value has exactly this data. The condition also holds if the value
+   * was changed and then changed back.
    *
    * @param data the expected data
    * @return the condition

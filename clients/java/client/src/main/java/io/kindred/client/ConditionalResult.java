@@ -46,14 +46,15 @@ public sealed interface ConditionalResult {
   }
 
   /**
-   * The condition was false and this call wrote nothing.
+   * The condition was false, so the last attempt wrote nothing.
    *
    * @param revision the key's current revision
    * @param context a context that covers the key's current state
    * @param current the key's current state, if {@linkplain
    *     AsyncConditionalWrites#returningCurrent() requested}
-   * @param outcome {@link WriteOutcome#UNKNOWN} if an earlier attempt got no response, because it
-   *     may have been applied and then overwritten; never unknown for a {@link Condition.Revision}
+   * @param outcome {@link WriteOutcome#UNKNOWN} if an earlier attempt got no response, since that
+   *     attempt may have been applied and then overwritten. The outcome is never unknown for a
+   *     {@link Condition.Revision}.
    */
   record NotApplied(
       long revision, CausalContext context, Optional<GetResult> current, WriteOutcome outcome)

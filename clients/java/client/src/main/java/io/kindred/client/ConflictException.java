@@ -6,8 +6,9 @@ import java.util.Optional;
 
 /**
  * Thrown when an {@linkplain KindredClient#update update} can't resolve concurrent versions. This
- * happens if there is no resolver, if the resolver throws after the write (its exception is the
- * cause), or if other writers keep winning the race until the timeout.
+ * happens if there is no resolver, if other clients keep writing first until the timeout, or if the
+ * resolver throws after the update's write was applied. In the last case, the resolver's exception
+ * is the cause.
  */
 public final class ConflictException extends KindredException {
 
@@ -42,10 +43,11 @@ public final class ConflictException extends KindredException {
   }
 
   /**
-   * Returns whether the update's value is stored as one of the siblings. If so, merge the siblings
-   * instead of retrying the update, which would apply it twice.
+   * Returns whether the update's value is stored as one of the siblings. If so, merge the siblings.
+   * Don't retry the update, because that would apply the change twice.
    *
-   * @return false if no write of this update is known to be applied; see {@link #outcome()}
+   * @return true if the update's write is known to have been applied; otherwise, see {@link
+   *     #outcome()}
    */
   public boolean applied() {
     return applied;

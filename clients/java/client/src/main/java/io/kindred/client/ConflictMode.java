@@ -6,7 +6,7 @@ public enum ConflictMode {
   RETURN_ALL,
   /**
    * Returns the most recently written sibling. The context still covers all siblings, so a put with
-   * it also replaces the ones that were not returned.
+   * that context also replaces the siblings that were not returned.
    */
   PICK_LATEST,
   /** Fails with {@link ErrorReason#CONFLICT} and includes the context in the error. */

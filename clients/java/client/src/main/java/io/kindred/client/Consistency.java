@@ -1,8 +1,8 @@
 package io.kindred.client;
 
 /**
- * How many of a key's N replicas must respond. A read is guaranteed to see an earlier write if
- * their replica counts add up to more than N.
+ * How many of a key's N replicas must respond. A read that waits for R replicas is guaranteed to
+ * see an earlier write that waited for W replicas if R + W is greater than N.
  */
 public enum Consistency {
   /** One replica, or one durable hint if no replica is up. Valid only for writes. */

@@ -25,10 +25,12 @@ public final class DataTypes {
    * Returns a counter that applies each addition exactly once, even if the client retries it. The
    * bucket must have {@code conflict_policy: linearizable}.
    *
-   * <p>An addition that fails with {@link WriteOutcome#UNKNOWN} or {@link WriteOutcome#NOT_APPLIED}
-   * is excluded from the total once a later addition succeeds. The exception is {@link
-   * ErrorReason#WRITER_EXPIRED}, after which earlier additions with an unknown outcome may remain
-   * counted. {@link WriteOutcome#NONE} means that the addition was counted, but the new value could
+   * <p>If an addition fails with {@link WriteOutcome#UNKNOWN} or {@link WriteOutcome#NOT_APPLIED},
+   * the next successful addition ensures that the failed one is not counted. However, after a
+   * {@link ErrorReason#WRITER_EXPIRED} error, earlier additions with an unknown outcome may remain
+   * in the total.
+   *
+   * <p>If an addition fails with {@link WriteOutcome#NONE}, it was counted, but the new value could
    * not be read.
    *
    * @return the counter; reuse it, because the server keeps state for each instance
@@ -65,18 +67,18 @@ public final class DataTypes {
   }
 
   /**
-   * Returns a value that keeps the largest number offered.
+   * Returns a max register, which keeps the largest number offered to it.
    *
-   * @return the maximum
+   * @return the max register
    */
   public Extremum maximum() {
     return new Extremum(async.maximum());
   }
 
   /**
-   * Returns a value that keeps the smallest number offered.
+   * Returns a min register, which keeps the smallest number offered to it.
    *
-   * @return the minimum
+   * @return the min register
    */
   public Extremum minimum() {
     return new Extremum(async.minimum());

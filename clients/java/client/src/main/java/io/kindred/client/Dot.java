@@ -4,7 +4,8 @@ package io.kindred.client;
  * The unique identifier of one write.
  *
  * @param replica the random store ID of the replica that created the version
- * @param epoch changes whenever the replica can't prove that it remembers all of its writes
+ * @param epoch the replica's epoch, which changes whenever the replica may have lost some of its
+ *     own writes
  * @param counter the sequence number of the write for this key, replica and epoch, starting at 1
  */
 public record Dot(long replica, long epoch, long counter) implements Comparable<Dot> {

@@ -6,6 +6,6 @@ public enum Durability {
   BUFFERED,
   /** At least one acknowledging replica has fsynced the write. */
   SYNC_ONE,
-  /** Every acknowledgment that counts was sent after an fsync. */
+  /** Every replica that counts toward the consistency level has fsynced the write. */
   SYNC_QUORUM
 }

@@ -51,8 +51,9 @@ final class Endpoint {
   }
 
   /**
-   * Returns true if the channel is connected or has just started connecting. A dead host never
-   * responds, so each attempt to connect to it times out slowly and then starts over.
+   * Returns true if the channel is connected or started connecting less than a second ago. Without
+   * this limit, a dead host would look usable, because its channel spends most of its time waiting
+   * for a connection attempt to time out.
    */
   boolean isUsable(long nowNanos) {
     return switch (connect()) {

@@ -66,7 +66,10 @@ final class Engine {
     return Attempts.ofRead(policy, timeoutNow());
   }
 
-  /** Returns the retry state for an interrupted stream, which is limited only by time. */
+  /**
+   * Returns the retry state for resuming a stream. Retries are limited by the timeout, but not by a
+   * number of attempts.
+   */
   Attempts newStream() {
     return Attempts.ofRead(new RetryPolicy(Integer.MAX_VALUE, policy.random()), timeoutNow());
   }
@@ -85,7 +88,7 @@ final class Engine {
     return left.compareTo(timeout) < 0 ? left : timeout;
   }
 
-  /** Returns an update's backoff, given its lost races and the duration of the last one. */
+  /** Returns how long an update waits after losing a race. See {@link RetryPolicy#raceBackoff}. */
   Duration raceBackoff(int races, Duration cycle) {
     return policy.raceBackoff(races, cycle);
   }

@@ -17,7 +17,7 @@ public enum ErrorReason {
   CONTEXT_NOT_REACHED,
   /** The context is corrupt or too long, or belongs to another key or cluster. */
   CONTEXT_INVALID,
-  /** The key has siblings, and the request was a touch or required a single version. */
+  /** The key has siblings, but the request requires a single version. A touch always does. */
   CONFLICT,
   /** The key has reached its bucket's sibling limit. */
   TOO_MANY_SIBLINGS,
@@ -47,11 +47,11 @@ public enum ErrorReason {
   OPERATION_RUNNING,
   /** The key holds a CRDT and the operation requires a plain value, or vice versa. */
   TYPE_MISMATCH,
-  /** The write was not decided in time because of contention on the key. */
+  /** The leader of a linearizable key changed during the write, which may have been applied. */
   CONTENTION,
   /** The retry came too late to determine whether the first attempt was applied. */
   REQUEST_FORGOTTEN,
-  /** An exact counter has discarded its state for this writer. */
+  /** The server has discarded the state that an exact counter kept for this client. */
   WRITER_EXPIRED,
   /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,

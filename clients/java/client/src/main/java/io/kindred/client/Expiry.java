@@ -58,8 +58,9 @@ public sealed interface Expiry {
   }
 
   /**
-   * Keeps the expiration of the value that the put replaces. Without this option, merged siblings
-   * get the bucket's default TTL, or never expire if it has none.
+   * Keeps the expiration of the value that the put replaces. Without this option, a put that merges
+   * siblings uses the bucket's default TTL. If the bucket has no default TTL, the merged value
+   * never expires.
    *
    * @return the expiry
    */

@@ -2,7 +2,10 @@ package io.kindred.client;
 
 /** Whether fallback nodes count toward a write's consistency level. */
 public enum Handoff {
-  /** Only replicas count. QUORUM reads rely on this to see the write. */
+  /**
+   * Only the key's replicas count. A QUORUM read is guaranteed to see a QUORUM write only in this
+   * mode.
+   */
   STRICT,
   /** A hint that a fallback node has stored durably also counts (Dynamo's sloppy quorum). */
   SLOPPY

@@ -9,9 +9,10 @@ import java.util.concurrent.CompletionException;
 /**
  * A lock that is held until it is closed or lost.
  *
- * <p>The lock does not depend on synchronized clocks. The holder measures the TTL from when it sent
- * its last successful touch. The servers measure it from when that touch arrived, so the key always
- * expires later.
+ * <p>The lock does not depend on synchronized clocks. The holder renews the lock by touching its
+ * key, and measures the TTL from the time the last successful touch was sent. The servers measure
+ * the TTL from the time that touch arrived. The holder therefore always considers the lock lost
+ * before the key expires.
  */
 public final class HeldLock implements AutoCloseable {
 
@@ -26,7 +27,10 @@ public final class HeldLock implements AutoCloseable {
   private final CausalContext context;
   private final long token;
 
-  /** The delay between a successful touch and the next one. It leaves time for two failures. */
+  /**
+   * The interval between renewals. It is short enough that two renewals can fail before the lock
+   * expires.
+   */
   private final Duration interval;
 
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
@@ -50,9 +54,10 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Returns the fencing token, which is greater than that of every previous holder. Pass it to the
-   * protected resource, and have the resource reject any token that is smaller than one it has
-   * seen. This guards against a paused process that doesn't know that its lease has expired.
+   * Returns the fencing token, which is greater than the token of every previous holder. Pass the
+   * token to the protected resource. The resource should remember the highest token it has seen and
+   * reject lower ones. This guards against a paused process that doesn't know that its lease has
+   * expired.
    *
    * @return the fencing token
    */

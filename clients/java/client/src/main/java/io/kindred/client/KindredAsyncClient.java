@@ -330,9 +330,9 @@ public final class KindredAsyncClient implements AutoCloseable {
       List<Mutation> mutations,
       WriteOptions options,
       Consumer<? super BatchItem<WriteResult>> onItem) {
-    // Give each item the request ID that the server would derive from the batch's ID. A retry
-    // resends only the pending items, at different positions, and each must still be applied only
-    // once.
+    // Give each item an explicit request ID, the same one that the server would derive from the
+    // batch ID and the item's position. A retry resends only the pending items, so their positions
+    // change. Explicit IDs ensure that each item is still applied only once.
     WriteOptions batch = options.identified();
     RequestId batchId = batch.requestId().orElseThrow();
     List<io.kindred.v1.Mutation> messages = new ArrayList<>();
@@ -401,7 +401,7 @@ public final class KindredAsyncClient implements AutoCloseable {
    * Reads a key, resolves any siblings, applies a function and writes the result.
    *
    * @param key the key
-   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param step computes the new value; called again only if the previous result was not stored
    * @return the key's state after the update
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step) {
@@ -410,13 +410,13 @@ public final class KindredAsyncClient implements AutoCloseable {
 
   /**
    * Reads a key, resolves any siblings, applies a function and writes the result. If there is a
-   * resolver, it also resolves siblings that concurrent writes create during the update.
+   * resolver, the update also resolves any siblings that concurrent writes create.
    *
    * @param key the key
-   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param step computes the new value; called again only if the previous result was not stored
    * @param options the read, resolver and write options
    * @return the key's state after the update; fails with a {@link ConflictException} if there are
-   *     siblings but no resolver, or if other writers win every race
+   *     siblings but no resolver, or if other clients keep writing first
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step, UpdateOptions options) {
     return update(key, step, options, Optional.empty());
@@ -475,22 +475,22 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Returns a value that keeps the largest number offered.
+   * Returns a max register, which keeps the largest number offered to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8
-   * @return the maximum
+   * @return the max register
    */
   public AsyncExtremum maximum(String bucket, String key) {
     return dataTypes(Key.of(bucket, key), DataTypeOptions.DEFAULT).maximum();
   }
 
   /**
-   * Returns a value that keeps the smallest number offered.
+   * Returns a min register, which keeps the smallest number offered to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8
-   * @return the minimum
+   * @return the min register
    */
   public AsyncExtremum minimum(String bucket, String key) {
     return dataTypes(Key.of(bucket, key), DataTypeOptions.DEFAULT).minimum();

@@ -91,8 +91,7 @@ public final class KindredAsyncSession {
    *
    * @param key the key
    * @param value the value to store
-   * @param options the expiration and write options; must not set a causality, which the session
-   *     provides
+   * @param options the expiration and write options; must not set a context or a blind write mode
    * @return the result of the write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
@@ -119,7 +118,7 @@ public final class KindredAsyncSession {
    * the key.
    *
    * @param key the key
-   * @param options the write options; must not set a causality, which the session provides
+   * @param options the write options; must not set a context or a blind write mode
    * @return the result of the delete
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
@@ -189,7 +188,10 @@ public final class KindredAsyncSession {
     /** The future that is returned to the caller, who may cancel it. */
     private final CompletableFuture<T> result = new CompletableFuture<>();
 
-    /** Unblocks the next operation on the key, which must also wait for a canceled operation. */
+    /**
+     * Completes when the next operation on the key may start. Unlike {@link #result}, this future
+     * doesn't complete early if the caller cancels.
+     */
     private final CompletableFuture<Void> done = new CompletableFuture<>();
 
     QueuedOperation(
@@ -201,7 +203,10 @@ public final class KindredAsyncSession {
       this.context = context;
     }
 
-    /** Waits for the previous operation, unless the caller's context ends first. */
+    /**
+     * Runs this operation after the previous one completes, or fails it if the caller's gRPC
+     * context is canceled first.
+     */
     void runAfter(CompletableFuture<?> before) {
       Context.CancellationListener ended = context -> context.run(this::giveUp);
       caller.addListener(ended, client.engine().executor());
@@ -212,7 +217,10 @@ public final class KindredAsyncSession {
           });
     }
 
-    /** Starts the operation out of order. Its context has ended, so it fails without sending. */
+    /**
+     * Fails the operation by starting it ahead of its turn. Its gRPC context is already canceled,
+     * so no request is sent.
+     */
     private void giveUp() {
       if (begun.compareAndSet(false, true)) {
         begin().whenComplete((value, error) -> result.completeExceptionally(error));

@@ -300,7 +300,7 @@ public final class KindredClient implements AutoCloseable {
    * Reads a key, resolves any siblings, applies a function and writes the result.
    *
    * @param key the key
-   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param step computes the new value; called again only if the previous result was not stored
    * @return the key's state after the update
    * @throws KindredException if the operation fails
    */
@@ -310,14 +310,14 @@ public final class KindredClient implements AutoCloseable {
 
   /**
    * Reads a key, resolves any siblings, applies a function and writes the result. If there is a
-   * resolver, it also resolves siblings that concurrent writes create during the update.
+   * resolver, the update also resolves any siblings that concurrent writes create.
    *
    * @param key the key
-   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param step computes the new value; called again only if the previous result was not stored
    * @param options the read, resolver and write options
    * @return the key's state after the update
-   * @throws ConflictException if there are siblings but no resolver, or if other writers win every
-   *     race
+   * @throws ConflictException if there are siblings but no resolver, or if other clients keep
+   *     writing first
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
@@ -381,22 +381,22 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Returns a value that keeps the largest number offered.
+   * Returns a max register, which keeps the largest number offered to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8
-   * @return the maximum
+   * @return the max register
    */
   public Extremum maximum(String bucket, String key) {
     return dataTypes(Key.of(bucket, key), DataTypeOptions.DEFAULT).maximum();
   }
 
   /**
-   * Returns a value that keeps the smallest number offered.
+   * Returns a min register, which keeps the smallest number offered to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8
-   * @return the minimum
+   * @return the min register
    */
   public Extremum minimum(String bucket, String key) {
     return dataTypes(Key.of(bucket, key), DataTypeOptions.DEFAULT).minimum();

@@ -5,7 +5,8 @@ import java.util.Optional;
 
 /**
  * Thrown when an operation fails. It reports the class of failure ({@link #code()}), the specific
- * cause ({@link #reason()}) and the write outcome ({@link #outcome()}), which is never a guess.
+ * cause ({@link #reason()}) and the write outcome ({@link #outcome()}). The outcome is unknown
+ * whenever the client can't be certain.
  *
  * <p>The client has already retried transient failures, so the exception describes the last
  * attempt.

@@ -62,7 +62,7 @@ public final class KindredLock {
   }
 
   /**
-   * Sets how long to wait for the lock, including through node restarts. Default: forever.
+   * Sets how long to wait for the lock. The wait continues even if nodes restart. Default: forever.
    *
    * @param wait the maximum wait, or zero to try once
    * @return a copy of this lock with the new setting
@@ -122,8 +122,8 @@ public final class KindredLock {
     private int tries;
 
     /**
-     * The failure of a put that may have acquired the lock, or null. Retrying with the same request
-     * ID reveals the outcome.
+     * The error from an earlier put that may have acquired the lock, or null if there is none. The
+     * next attempt reuses that put's request ID to find out whether the put was applied.
      */
     private KindredException unresolved;
 
@@ -141,7 +141,8 @@ public final class KindredLock {
           client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
       AsyncConditionalWrites write =
           unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
-      // A response that arrives after the lease has expired is useless.
+      // Time out the put after one TTL. If the response took any longer, the lease might already
+      // have expired.
       engine
           .within(ttl, context, () -> write.put(key, value))
           .whenComplete(
@@ -162,7 +163,8 @@ public final class KindredLock {
         hold(lock);
         return;
       }
-      // The lease may have started with an earlier put, and may have ended since.
+      // An earlier attempt may have acquired the lock, so the lease may already have expired. Renew
+      // it to find out.
       lock.touch(ttl)
           .whenComplete(
               (held, error) -> {
@@ -204,7 +206,10 @@ public final class KindredLock {
       }
     }
 
-    /** Returns true if a node restart, a leader change or overload can cause this failure. */
+    /**
+     * Returns true if the failure may be temporary, as during a node restart, a leader change or an
+     * overload.
+     */
     private boolean isWorthWaiting(KindredException error) {
       if (context.isCancelled()) {
         return false;
@@ -240,7 +245,8 @@ public final class KindredLock {
         wait = wait.compareTo(left) < 0 ? wait : left;
       }
       if (!engine.later(wait, context, this::attempt)) {
-        // The client is closed, so this attempt fails with that error.
+        // The client is closed. Make one more attempt so that the caller gets the "client is
+        // closed" error.
         attempt();
       }
     }

@@ -186,13 +186,15 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Waits for all operations to complete and closes the streams. The last future may complete just
-   * after this method returns, because an operation frees its slot before its callbacks run.
+   * Waits for all operations to complete and closes the streams. An operation stops counting as in
+   * flight just before its future completes, so the last future may complete slightly after this
+   * method returns.
    */
   @Override
   public void close() {
     closed = true;
-    // All permits are free when nothing is in flight. Each operation ends at its deadline.
+    // Acquiring every permit waits until no operations are in flight. The wait is bounded, because
+    // every operation has a deadline.
     permits.acquireUninterruptibly(inFlightMax);
     permits.release(inFlightMax);
     sweeper.cancel(false);
@@ -215,7 +217,8 @@ public final class KindredPipeline implements AutoCloseable {
     PipelinedOperation<T> operation =
         new PipelinedOperation<>(key, message, attempts, decode, this::left);
     if (operation.bytes() > OPERATION_BYTES_MAX) {
-      // The server would end the stream, failing every other operation on it.
+      // Don't send the operation. The server would close the stream, failing all its other
+      // operations.
       operation.giveUp(
           AttemptFailure.ofTooLarge(
               "a pipelined operation must be at most "

@@ -69,8 +69,7 @@ public final class KindredSession {
    *
    * @param key the key
    * @param value the value to store
-   * @param options the expiration and write options; must not set a causality, which the session
-   *     provides
+   * @param options the expiration and write options; must not set a context or a blind write mode
    * @return the result of the write
    * @throws KindredException if the operation fails
    */
@@ -95,7 +94,7 @@ public final class KindredSession {
    * the key.
    *
    * @param key the key
-   * @param options the write options; must not set a causality, which the session provides
+   * @param options the write options; must not set a context or a blind write mode
    * @return the result of the delete
    * @throws KindredException if the operation fails
    */

@@ -20,7 +20,7 @@ record NoConnection(String text, boolean misconfiguration) {
 
   private static final String CERTIFICATE = "the certificate of the node ";
 
-  /** A longer cause chain is assumed to be a cycle. */
+  /** The maximum number of causes to inspect, in case the cause chain contains a cycle. */
   private static final int CAUSES_MAX = 20;
 
   /** Returns empty if the status is not a recognized connection failure. */

@@ -144,8 +144,8 @@ final class PipelineStream {
       if (next == null || (bytes > 0 && bytes + next.bytes() > GROUP_BYTES_MAX)) {
         break;
       }
-      // This may differ from the peeked operation if send() removed that one after the stream
-      // ended.
+      // The polled operation may differ from the peeked one, because send() removes its operation
+      // from the queue if the stream has ended.
       PipelinedOperation<?> operation = queue.poll();
       if (operation == null) {
         break;

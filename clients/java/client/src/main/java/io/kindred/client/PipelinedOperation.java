@@ -12,7 +12,8 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * One pipelined operation across all of its attempts. It is also the future of its result.
+ * Tracks one pipelined operation across all of its attempts. This object is also the future that
+ * the caller receives.
  *
  * @param <T> the result type
  */
@@ -91,8 +92,8 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
   }
 
   /**
-   * Records that the attempt's stream ended and returns the retry delay. Another operation may have
-   * caused the error, so it is treated as a broken connection.
+   * Records that the operation's stream ended and returns the retry delay. A different operation
+   * may have caused the stream's error, so the error is retried like a broken connection.
    */
   Optional<Duration> streamEnded(AttemptFailure end) {
     return failed(end.ofStream(), end.asUnavailable());
@@ -118,7 +119,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     synchronized (this) {
       error = attempts.finallyFailed(failure);
     }
-    // Complete the future outside the lock, because this runs the caller's callbacks.
+    // Complete the future outside the lock, because completing it runs the caller's callbacks.
     fail(error);
   }
 
@@ -162,7 +163,10 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     return cancelled;
   }
 
-  /** Frees the operation's slot before its callbacks can submit another operation. */
+  /**
+   * Frees the operation's in-flight slot. This must happen before the caller's callbacks run,
+   * because they may submit another operation.
+   */
   private void leave() {
     if (left.compareAndSet(false, true)) {
       onLeave.accept(this);

@@ -81,7 +81,7 @@ public final class ReadOptions {
   }
 
   /**
-   * Returns the context that the response must include.
+   * Returns the minimum context. The response must include the versions that this context covers.
    *
    * @return the minimum context, or empty if there is none
    */

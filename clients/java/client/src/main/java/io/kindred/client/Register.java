@@ -15,7 +15,8 @@ public final class Register {
    * Assigns a value.
    *
    * @param value the new value
-   * @return the resulting value, which is another client's if that assignment was later
+   * @return the register's value after the call, which may come from a more recent assignment by
+   *     another client
    * @throws KindredException if the operation fails
    */
   public Optional<Value> assign(Value value) {

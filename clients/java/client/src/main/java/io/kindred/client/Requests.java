@@ -80,8 +80,8 @@ final class Requests {
   }
 
   /**
-   * Marks a put as the retry of an attempt that may have been applied, so that a node that has
-   * forgotten the attempt doesn't treat it as a new write.
+   * Marks a put as a retry of an attempt that may have been applied. Without this flag, a node that
+   * has forgotten the earlier attempt would treat the put as a new write.
    */
   static PutRequest asRetry(PutRequest request) {
     PutRequest.Builder asRetry = request.toBuilder();

@@ -44,8 +44,9 @@ public final class Resolvers {
   }
 
   /**
-   * Takes the union of sets, treating deletions as empty sets. An item that was removed during a
-   * concurrent write reappears, so a set that supports removal must also record its removals.
+   * Takes the union of sets, treating deletions as empty sets. An item that one writer removed
+   * reappears if another sibling still contains it. To support removal, store the removals in the
+   * set as well.
    *
    * @param <T> the item type
    * @param decode decodes the items of a value

@@ -74,7 +74,7 @@ final class Responses {
         .setDetail(
             io.kindred.v1.ErrorDetail.newBuilder()
                 .setReason(io.kindred.v1.ErrorReason.ERROR_REASON_TYPE_MISMATCH)
-                // A write can hit this error only if it was rejected.
+                // A write that fails with a type mismatch is never applied.
                 .setWriteOutcome(io.kindred.v1.WriteOutcome.WRITE_OUTCOME_NOT_APPLIED)
                 .setSafeToRetry(true)
                 .setContext(response.getContext()))

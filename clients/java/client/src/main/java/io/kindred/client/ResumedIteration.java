@@ -16,7 +16,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
 
   private volatile Optional<ResumedStream<R>> stream = Optional.empty();
 
-  /** Opens a stream that resumes after the last message that was {@link #used}. */
+  /** Opens a stream that resumes after the last message that was passed to {@link #used}. */
   abstract ResumedStream<R> open();
 
   abstract List<T> itemsOf(R message);
@@ -58,7 +58,8 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     @Override
     public boolean hasNext() {
       while (!items.hasNext()) {
-        // Advance only here, so that a loop that exits at an item receives it again.
+        // Mark the message as consumed only now. If the loop exits partway through a message, the
+        // next loop receives that message again.
         message.ifPresent(ResumedIteration.this::used);
         // Clear the message before anything can throw, so that it isn't consumed twice.
         message = Optional.empty();

@@ -105,9 +105,9 @@ final class ResumedStream<R> {
       throw made.cancelled(true, endpoint.address());
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
-    // A node ends a stream when its token expires. If the stream has delivered a message, the token
-    // was valid, so the stream is reopened with the current one. A token that is rejected before
-    // the first message is a permanent failure.
+    // A node ends a stream when the stream's access token expires. If the stream has delivered a
+    // message, its token was valid at first, so reopen the stream with the client's current token.
+    // If the token is rejected before the first message, the failure is permanent.
     boolean tokenExpired = delivered && status.getCode() == Status.Code.UNAUTHENTICATED;
     Duration wait =
         made.failed(tokenExpired ? failure.asUnavailable() : failure)

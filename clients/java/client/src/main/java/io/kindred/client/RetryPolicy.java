@@ -56,7 +56,7 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
     if (failure.detail().isPresent()) {
       ErrorDetail detail = failure.detail().get();
       if (detail.reason() == ErrorReason.UNSPECIFIED) {
-        // The reason is missing, or newer than this client, so the code decides.
+        // The reason is missing or unknown to this client, so fall back on the status code.
         return detail.safeToRetry() && failure.code() == Status.Code.UNAVAILABLE;
       }
       return detail.safeToRetry() && TRANSIENT.contains(detail.reason());
@@ -66,8 +66,8 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
     }
     Status.Code code = failure.code();
     return switch (code) {
-      // The client or a proxy produced this status. Cancellation by the caller is already ruled
-      // out.
+      // This status came from the client's gRPC library or a proxy. Operations that the caller
+      // canceled never get here.
       case UNAVAILABLE, CANCELLED -> true;
       case INTERNAL, UNKNOWN -> failure.broken();
       default -> false;
@@ -79,15 +79,17 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
   }
 
   /**
-   * Returns the backoff after lost races. Writers race when one starts during another's read and
-   * write, so the backoff range starts at the duration of that cycle.
+   * Returns how long to back off after losing a race to another writer. Two writers race when their
+   * read-modify-write cycles overlap. The delay is therefore random, with an upper bound that
+   * starts at the duration of one cycle and doubles with each further lost race.
    *
    * @param races the number of lost races
    * @param cycle how long the last read and write took
    * @return a random delay of at most one second
    */
   Duration raceBackoff(int races, Duration cycle) {
-    // Cap the shift to avoid overflow. The backoff reaches its maximum well before the cap.
+    // Cap the exponent to avoid overflow. The backoff reaches BACKOFF_MAX well before this cap
+    // applies.
     Duration most = cycle.multipliedBy(1L << Math.min(races - 1, 10));
     most = most.compareTo(BACKOFF_MAX) < 0 ? most : BACKOFF_MAX;
     return Duration.ofNanos((long) (random.getAsDouble() * most.toNanos()));

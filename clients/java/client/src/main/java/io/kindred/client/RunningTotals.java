@@ -30,8 +30,9 @@ final class RunningTotals {
   private CompletableFuture<Long> add(long amount, boolean mayRestart) {
     Row known = row;
     boolean fits = known != null && fits(known.total, amount);
-    // A total that would overflow 64 bits continues in a new row. A new row can't undo an uncertain
-    // addition in the old row, so the old row is corrected first.
+    // The counter stores one row per writer. If this writer's total would overflow 64 bits,
+    // register a new row. But if a failed request may have changed the old row, first resend the
+    // old row's confirmed total, because a new row can't undo that change.
     if (known == null || !fits && !known.uncertain) {
       return field
           .update(change(RunningTotal.newBuilder()))
@@ -60,7 +61,10 @@ final class RunningTotals {
         .thenCompose(Function.identity());
   }
 
-  /** Makes the next request undo an amount that was counted after its caller stopped waiting. */
+  /**
+   * Makes the next request subtract an addition that was applied even though its caller canceled
+   * it.
+   */
   void undo(long amount) {
     Row known = row;
     if (fits(known.total, -amount)) {
@@ -80,7 +84,8 @@ final class RunningTotals {
       return CompletableFuture.failedFuture(error);
     }
     row = null;
-    // A new row can't undo an uncertain addition, so the caller must see that error.
+    // If a failed addition may have been counted in the expired row, a new row can't undo it.
+    // Report the error in that case instead of retrying.
     return mayRestart && !uncertain ? add(amount, false) : CompletableFuture.failedFuture(error);
   }
 
@@ -105,8 +110,8 @@ final class RunningTotals {
    * One writer's state in the stored counter.
    *
    * @param total the sum of all confirmed additions
-   * @param uncertain whether a failed request may have added more, which the next successful
-   *     request undoes
+   * @param uncertain whether a failed request may have changed the stored total; the next
+   *     successful request corrects the total
    */
   private record Row(ByteString writerId, long sequence, long total, boolean uncertain) {}
 }

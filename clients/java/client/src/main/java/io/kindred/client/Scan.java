@@ -45,7 +45,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   static Scan<Key> of(Engine engine, KeyRange range, ReadOptions defaults) {
-    // Copy only the consistency settings. The other defaults apply to single keys.
+    // Copy only the consistency settings. The other defaults are meant for single-key reads.
     ReadOptions.Builder read = ReadOptions.builder();
     defaults.consistency().ifPresent(read::consistency);
     defaults.replicas().ifPresent(read::replicas);
@@ -130,9 +130,9 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * Returns a token that resumes the scan, through any node, after the keys that the loop has
-   * consumed. Some keys may be returned again, because the server sends one token per batch of
-   * keys. No keys are repeated after a scan has reached its limit.
+   * Returns a token for resuming the scan on any node. The resumed scan starts after the keys that
+   * the loop has consumed. It may repeat a few of those keys, because the server sends only one
+   * token per batch. If this scan stopped at its limit, the resumed scan repeats no keys.
    *
    * @return a token for {@link #from}
    */

@@ -5,7 +5,7 @@ import java.util.Optional;
 /**
  * Options for a touch.
  *
- * @param context limits the touch to the versions that it covers, or empty for the stored value
+ * @param context a context that selects the versions to touch, or empty to touch the stored value
  * @param write the write options, or empty for the client's defaults
  */
 public record TouchOptions(Optional<CausalContext> context, Optional<WriteOptions> write) {

@@ -14,12 +14,16 @@ import java.util.concurrent.CompletionException;
 import java.util.function.Consumer;
 
 /**
- * Runs a read-resolve-write cycle, and retries it after concurrent writes until the timeout.
+ * Runs a read-resolve-write cycle. If another client writes first, the cycle is retried until the
+ * timeout.
  *
- * <p>The caller's function runs again only if its write was definitely not applied. If the write
- * was applied but created siblings, they are resolved without calling the function. The update
- * finishes as soon as another writer has seen its version, because that writer merges next. As a
- * result, some update always finishes, and the last one leaves a single version.
+ * <p>The caller's function runs again only if the previous write was definitely not applied. If the
+ * write was applied but created siblings, the update merges the siblings without calling the
+ * function again.
+ *
+ * <p>The update stops merging as soon as another writer has seen the version that this update
+ * wrote. That writer then takes over the merge. As a result, at least one of the concurrent updates
+ * always finishes, and the last one to finish leaves a single version.
  */
 final class UpdateOperation {
 
@@ -148,7 +152,8 @@ final class UpdateOperation {
 
   private void written(Optional<Value> value, WriteResult written) {
     UpdateResult done = new UpdateResult(value, written.context(), written.versionsHeld());
-    // The backoff lets one of the racing updates resolve the siblings for all of them.
+    // Back off before merging, so that one of the racing updates can merge the siblings on behalf
+    // of the others.
     if (!written.raced()
         || resolver.isEmpty()
         || !pause(() -> resolveSiblings(written.context(), written.dot(), done))) {
@@ -206,7 +211,8 @@ final class UpdateOperation {
     resolved++;
     WriteOptions write = options.write().orElse(client.defaultWrite()).anonymous();
     run(
-        // Keep the stored expiration, because resolving siblings must not extend their life.
+        // Keep the stored expiration, because merging siblings must not extend the value's
+        // lifetime.
         () -> store(value, conflict.context(), Optional.of(Expiry.keep()), write),
         next -> written(value, next),
         error -> {

@@ -5,13 +5,12 @@ import java.util.Optional;
 /**
  * Options for a read-modify-write update.
  *
- * @param resolver the sibling resolver, or empty for the one that is registered for the bucket, if
- *     any
+ * @param resolver the sibling resolver, or empty to use the bucket's registered resolver, if any
  * @param read the read options, or empty for QUORUM
  * @param write the write options, or empty for the client's defaults
  * @param expiry the new value's expiration, or empty for the bucket's default
- * @param attemptsMax the maximum number of attempts to write, and to resolve siblings, before
- *     giving up; the client's timeout also applies
+ * @param attemptsMax the maximum number of attempts. The limit applies separately to writing the
+ *     new value and to resolving siblings afterward. The client's timeout also applies.
  */
 public record UpdateOptions(
     Optional<Resolver> resolver,

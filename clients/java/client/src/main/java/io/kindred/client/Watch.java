@@ -68,8 +68,8 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
-   * Returns a token that resumes the watch, through any node, after the events that the loop has
-   * consumed. The most recent events may be delivered again.
+   * Returns a token for resuming the watch on any node. The resumed watch starts after the events
+   * that the loop has consumed, but may repeat the most recent ones.
    *
    * @return a token for {@link #from}
    */
@@ -78,9 +78,10 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
-   * Returns a watermark: every write that any replica had accepted by this time has been delivered.
+   * Returns the time up to which the watch is complete. The watch has delivered every write that
+   * any replica accepted between the start of the watch and this time.
    *
-   * @return the watermark, usually 10 to 20 s in the past, or empty if it is not known yet
+   * @return the time, usually 10 to 20 s in the past, or empty if it is not known yet
    */
   public Optional<Instant> completeUntil() {
     return completeUntil;

@@ -13,15 +13,17 @@ public sealed interface WatchEvent {
   record Change(KeyState state, boolean replayed) implements WatchEvent {}
 
   /**
-   * Earlier changes may have been missed. A watch that {@linkplain Watch#includingCurrent()
-   * includes the current state} resends every existing key, and any key that is not resent before
-   * {@link Synced} no longer exists. With any other watch, reread the keys after {@link Synced}.
+   * The watch may have missed changes. If the watch {@linkplain Watch#includingCurrent() includes
+   * the current state}, it now resends every existing key. Any key that is not resent before the
+   * next {@link Synced} event no longer exists. If the watch doesn't include the current state,
+   * reread the keys after the next {@link Synced} event.
    */
   record Gap() implements WatchEvent {}
 
   /**
-   * Sent once after the watch starts and after every gap. Any earlier write that the watch has not
-   * delivered is visible to every QUORUM read.
+   * The watch has caught up. This event is sent once after the watch starts and once after each
+   * gap. Every write made before this event is either delivered by the watch or visible to a QUORUM
+   * read.
    */
   record Synced() implements WatchEvent {}
 }

@@ -9,9 +9,9 @@ import java.util.Optional;
  * @param achieved the level that was met, or empty if the request specified a replica count
  * @param acked how many replicas acknowledged the write
  * @param hinted how many hints for unavailable replicas were stored durably
- * @param synced how many of those replicas had fsynced the write
- * @param replayed whether the request ID was recognized, so that this is the earlier write's
- *     response
+ * @param synced how many of the acknowledging replicas had fsynced the write
+ * @param replayed whether the server recognized the request ID and returned the result of an
+ *     earlier attempt
  * @param coordinator the ID of the node that coordinated the write
  * @param topologyEpoch the map version that was used to choose the replicas
  */

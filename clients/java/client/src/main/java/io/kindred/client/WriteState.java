@@ -19,9 +19,9 @@ public sealed interface WriteState permits WriteState.Applied, WriteState.NotSee
   record Applied(Dot dot, CausalContext context) implements WriteState {}
 
   /**
-   * None of the contacted replicas has the write. It was not applied, is still in flight, or has
-   * been overwritten. If the lookup used {@link Consistency#ALL} and the key has not been written
-   * since, the write was not applied.
+   * None of the contacted replicas has the write. The write was not applied, is still in flight, or
+   * has been overwritten. If the lookup used {@link Consistency#ALL} and no later write has changed
+   * the key, the write was not applied.
    *
    * @param context a context that covers the state of the contacted replicas
    */
