@@ -37,7 +37,7 @@ var knownFailures = []knownFailure{
 	},
 	{
 		regexp.MustCompile("expired or is not yet valid: (current time .* is before .*)"),
-		connectFailure{nodeCertificate + "is not valid yet, or its authority is not: compare the clocks", true},
+		connectFailure{nodeCertificate + "is not valid yet, or its CA is not valid yet: compare the clocks", true},
 	},
 	{
 		regexp.MustCompile("x509: (certificate is valid for .*|certificate is not valid for .*|cannot validate certificate for .*)"),

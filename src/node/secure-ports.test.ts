@@ -58,7 +58,10 @@ test('health checks are public, and metrics require permission', async () => {
     expect(await ask('/readyz', tls)).toEqual([200, 'ready\n']);
   }
   expect(await ask('/metrics')).toEqual([403, expect.stringMatching(/^this port takes TLS only/)]);
-  expect(await ask('/metrics', anybody)).toEqual([403, expect.stringMatching(/asks for a certificate/)]);
+  expect(await ask('/metrics', anybody)).toEqual([
+    403,
+    expect.stringMatching(/requires a client certificate/),
+  ]);
   const [status, body] = await ask('/metrics', scraper);
   expect(status).toBe(200);
   // Health probes are never rejected.

@@ -61,7 +61,7 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(read.filter((outcome) => outcome.older > 0 && !outcome.tailDropped)).toEqual([]);
     expect(read.filter((one) => one.refused && one.refused.code !== 'damaged')).toEqual([]);
     for (const { refused: rejected } of read)
-      if (rejected) expect(rejected.message).toMatch(/is damaged: .+Empty the data directory/s);
+      if (rejected) expect(rejected.message).toMatch(/is corrupt: .+Empty the data directory/s);
     // The test proves nothing if every flip was harmless.
     expect(read.filter((one) => one.refused || one.tailDropped || one.damaged > 0).length).toBeGreaterThan(
       flips.length / 20,

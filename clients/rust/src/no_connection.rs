@@ -49,7 +49,7 @@ fn misconfiguration(cause: &str) -> Option<String> {
         )
     } else if cause.contains("certificate not valid yet") {
         format!(
-            "{CERTIFICATE} is not valid yet, or its authority is not: compare the clocks {}",
+            "{CERTIFICATE} is not valid yet, or its CA is not valid yet: compare the clocks {}",
             how_long()
         )
     } else if let Some((_, hosts)) = cause.split_once("certificate not valid for name ") {

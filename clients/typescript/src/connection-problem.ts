@@ -15,30 +15,30 @@ const certificate = 'the certificate of the node';
 const tlsErrors: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
-    'the port uses plaintext instead of TLS: leave tls out, or set up TLS on the node',
+    'the port uses plaintext instead of TLS: omit the tls option, or enable TLS on the node',
   ],
   [
     /self.signed certificate|unable to (?:get (?:local )?issuer certificate|verify the first certificate)|certificate signature failure/,
-    `${certificate} is signed by an untrusted certificate authority: give that of its cluster as ca`,
+    `${certificate} is signed by an untrusted certificate authority: set ca to the cluster's CA certificate`,
   ],
   [/certificate has expired/, `${certificate} has expired, or its CA has expired`],
   [
     /certificate is not yet valid/,
-    `${certificate} is not valid yet, or its authority is not: compare the clocks`,
+    `${certificate} is not valid yet, or its CA is not valid yet: compare the clocks`,
   ],
   [
     /does not match certificate's altnames: (.*)/,
-    `${certificate} is for another host: connect to one that it names`,
+    `${certificate} is for another host: connect to a host that the certificate lists`,
   ],
   [
     /unsuitable certificate purpose/,
-    `${certificate} was issued for another purpose, such as that of a client`,
+    `${certificate} was issued for another purpose, such as client authentication`,
   ],
 ];
 
 const others: readonly (readonly [RegExp, string])[] = [
   [/\bECONNREFUSED\b/, 'connection refused'],
-  [/\bENOTFOUND\b|\bEAI_AGAIN\b|^Name resolution failed/, 'its name cannot be resolved'],
+  [/\bENOTFOUND\b|\bEAI_AGAIN\b|^Name resolution failed/, 'the host name cannot be resolved'],
 ];
 
 /** Explains a connection failure. `details` comes from the failed call, and `wallMs` is the local wall-clock time. */
@@ -72,5 +72,5 @@ export function noConnectionText(problems: readonly ConnectionProblem[]): string
   const addresses = (of: readonly ConnectionProblem[]): string => of.map(({ address }) => address).join(', ');
   if (best === undefined) return `no connection to ${addresses(problems)}`;
   const rest = problems.filter((problem) => problem !== best);
-  return `no connection to ${best.address}: ${best.text}${rest.length === 0 ? '' : `; nor to ${addresses(rest)}`}`;
+  return `no connection to ${best.address}: ${best.text}${rest.length === 0 ? '' : `; also unreachable: ${addresses(rest)}`}`;
 }

@@ -37,7 +37,9 @@ test('prefers the misconfigured endpoint when several fail', () => {
     problem('b:1', 'Error: unsuitable certificate purpose'),
     problem('c:1', 'null'),
   ];
-  expect(noConnectionText(three)).toMatch(/^no connection to b:1: the certificate .*; nor to a:1, c:1$/);
+  expect(noConnectionText(three)).toMatch(
+    /^no connection to b:1: the certificate .*; also unreachable: a:1, c:1$/,
+  );
   expect(noConnectionText(three.slice(0, 1))).toBe('no connection to a:1: connection refused');
   expect(noConnectionText(three.slice(2))).toBe('no connection to c:1');
 });

@@ -47,11 +47,12 @@ export function secureFailureText(error: HostError, endpoint: string): string | 
   }
   const text = tlsFailureText(error, Date.now());
   if (text === undefined) return undefined;
-  if (text.includes('plain text')) {
+  if (text.includes('plaintext')) {
     return `${text}: omit --ca, --cert and --key, or enable TLS on the node`;
   }
-  if (text.includes('another use')) return `${text}: issue a node certificate with "kindred certs node ID"`;
-  return text.includes('not trusted') ? `${text}: specify the cluster's CA with --ca` : text;
+  if (text.includes('another purpose'))
+    return `${text}: issue a node certificate with "kindred certs node ID"`;
+  return text.includes('untrusted') ? `${text}: specify the cluster's CA with --ca` : text;
 }
 
 function hostOf(endpoint: string): string {

@@ -172,7 +172,7 @@ export function progressText(status: ClusterStatus): string {
   }
   const isNew = takenMs !== undefined && takenMs < connectedWithinMs;
   const reasons = waitsFor.filter(
-    // The percentage already shows that nodes are copying.
+    // The percentage already shows that nodes are copying. These phrases come from core/cluster-map/change-steps.ts.
     (reason) => !reason.endsWith(': copying') && !(isNew && reason.endsWith('cannot be reached')),
   );
   return [parts.join(', '), ...reasons].join('; ');

@@ -91,17 +91,17 @@ test('each phase waits for every member that has work in it', () => {
   // A departing replica has no work in the copy phase.
   expect(after(copy, { n1: busy })).toEqual(both);
   expect(after(copy, { n1: undefined, n2: { number: 1 } })).toEqual([
-    'n1 is unreachable',
+    'n1 cannot be reached',
     'n2 has not adopted map 2 yet',
   ]);
   expect(after(both, { n1: busy })).toEqual(['n1: copies partition 7']);
   expect(after(cleanUp, { n1: busy })).toEqual(['n1: copies partition 7']);
 });
 
-test('the joint phase falls back to the copy phase if a member is unreachable for ten seconds', () => {
-  expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 is unreachable']);
+test('the joint phase falls back to the copy phase if a member cannot be reached for ten seconds', () => {
+  expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 cannot be reached']);
   expect(after(both, { n1: undefined }, 10_000)).toMatchObject({ number: 4, change: { step: 'copy' } });
-  expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 is unreachable']);
+  expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 cannot be reached']);
 });
 
 test('no phase waits for a lost member', () => {

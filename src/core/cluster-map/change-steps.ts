@@ -87,7 +87,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   const busy = new Set(step === 'copy' ? other.members.map(({ id }) => id) : needed);
   for (const node of needed) {
     const report = reports.get(node);
-    if (report === undefined) waits.push(`${node} is unreachable`);
+    if (report === undefined) waits.push(`${node} cannot be reached`);
     else if (report.number < map.number) waits.push(`${node} has not adopted map ${map.number} yet`);
     else if (!report.done && busy.has(node)) waits.push(`${node}: ${report.waitsFor || 'has not finished'}`);
   }

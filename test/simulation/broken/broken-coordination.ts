@@ -51,7 +51,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     repeats: 'scylladb#7258; Aerospike 3.99.0.3',
     patches: [
       {
-        file: writes,
+        file: writeCore,
         was: "unmetLevel({ outcome: 'unknown', ...shortfall,",
         becomes: "unmetLevel({ outcome: 'not-applied', ...shortfall,",
       },

@@ -25,7 +25,7 @@ _MISCONFIGURATIONS = (
     ("certificate has expired", f"{_CERTIFICATE} has expired, or its CA has expired"),
     (
         "certificate is not yet valid",
-        f"{_CERTIFICATE} is not valid yet, or its authority is not: compare the clocks",
+        f"{_CERTIFICATE} is not valid yet, or its CA is not valid yet: compare the clocks",
     ),
     (
         "Hostname Verification Check failed",

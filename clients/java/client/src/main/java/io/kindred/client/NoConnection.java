@@ -52,7 +52,7 @@ record NoConnection(String text, boolean misconfiguration) {
     if (cause instanceof CertificateNotYetValidException) {
       return misconfiguration(
           CERTIFICATE
-              + "is not valid yet, or its authority is not: compare the clocks ("
+              + "is not valid yet, or its CA is not valid yet: compare the clocks ("
               + description
               + ")");
     }
@@ -75,7 +75,7 @@ record NoConnection(String text, boolean misconfiguration) {
     }
     if (description.startsWith("Extended key usage does not permit")) {
       return misconfiguration(
-          CERTIFICATE + "was issued for another purpose, such as that of a client");
+          CERTIFICATE + "was issued for another purpose, such as for a client");
     }
     if (cause instanceof UnknownHostException) {
       return Optional.of(new NoConnection("the hostname cannot be resolved", false));

@@ -31,7 +31,7 @@ class NoConnectionTest {
   void reportsTheCauseOfTheIoException() {
     assertTrue(text(new CertificateExpiredException("NotAfter: x")).contains("has expired"));
     assertTrue(text(new CertificateNotYetValidException("NotBefore: x")).contains("the clocks"));
-    assertTrue(text(new IOException("not an SSL/TLS record: 00")).contains("plain text"));
+    assertTrue(text(new IOException("not an SSL/TLS record: 00")).contains("plaintext"));
     assertTrue(
         text(new IOException("unable to find valid certification path to requested target"))
             .contains("untrusted certificate authority"));
