@@ -139,7 +139,7 @@ test('an abort keeps the original members', async () => {
   expect(await cluster.outcomeOf(administration.abort())).toMatchObject({ kind: 'decided' });
   await cluster.pass(5_000);
   expect(await cluster.outcomeOf(administration.status())).toMatchObject({
-    waitsFor: ['n4 is unreachable'],
+    waitsFor: ['n4 cannot be reached'],
   });
   expect(await administration.abort()).toMatchObject({
     reason: expect.stringContaining('is being aborted'),
@@ -175,7 +175,7 @@ test('a change finishes without a member that dies in the cleanup phase', async 
   cluster.member('n2').isUp = false;
   await cluster.pass(20_000);
   const { administration } = cluster.member('n1').reconfiguration;
-  expect((await cluster.outcomeOf(administration.status())).waitsFor).toEqual(['n2 is unreachable']);
+  expect((await cluster.outcomeOf(administration.status())).waitsFor).toEqual(['n2 cannot be reached']);
   await cluster.outcomeOf(administration.abort({ lost: [n2] }));
   await cluster.pass(5_000);
   const { map } = cluster.member('n1').layout;
