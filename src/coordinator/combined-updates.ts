@@ -63,7 +63,7 @@ export class CombinedUpdates {
   readonly #keys = new RenewedMap<string, BusyKey>();
   readonly #storing = new SharedWait<BusyKey>((key) => {
     key.storing--;
-    // Start the next update now. It could starve if it waited for all of the key's writes, because new ones may keep starting.
+    // Start the next update without waiting for the key's other writes. New writes may keep arriving, so waiting could starve it.
     if (key.waiting.length > 0) this.#beginNext(key);
     else this.#goOn(key);
   });
@@ -126,7 +126,7 @@ export class CombinedUpdates {
     }
   }
 
-  /** If `coordinate` throws, no update was applied, so `others` are requeued. */
+  /** Calls `coordinate`. If it throws, none of the updates was applied, so the updates in `others` are requeued. */
   #coordinate<Result>(
     operation: UpdateOperation,
     others: readonly WaitingUpdate[],
@@ -157,8 +157,8 @@ export class CombinedUpdates {
   }
 
   /**
-   * Makes later updates wait until this write reaches the disk. Updates that the batch rejected are requeued, so that each one gets
-   * its own error when it runs.
+   * Makes later updates wait until this write reaches the disk. Any update in the batch that could not be applied is requeued, so
+   * that it runs again and reports its own error.
    */
   #follow(
     operation: UpdateOperation,
@@ -203,7 +203,7 @@ export class CombinedUpdates {
     response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
-  /** Stops tracking the update's deadline. The caller becomes responsible for the response. */
+  /** Stops tracking the update's deadline. The caller must then resolve or reject the returned promise. */
   #end(update: WaitingUpdate): PromiseWithResolvers<Response> {
     this.#deadlines.delete(update);
     return update.response;

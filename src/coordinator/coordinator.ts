@@ -111,7 +111,7 @@ export class Coordinator implements Coordination {
     return new HintsOnlyWrite(this.#deps, operation, { placed, fallbacks, required }).run();
   }
 
-  /** Plans a write. Throws OperationError if too few nodes are up, unless the write has already started. */
+  /** Plans a write. For a new write, throws OperationError if too few nodes are up. A write in progress skips that check. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);

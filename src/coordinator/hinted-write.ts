@@ -103,7 +103,7 @@ export class HintsOnlyWrite {
     const report = { achieved, acked: 0, hinted, synced: 0, replayed, coordinator, layoutVersion };
     this.#state = 'asking';
     this.#timeoutMs = this.#remainingMs();
-    // The number of versions is unknown, because hints don't contain everything that the replicas store.
+    // Report `versionsHeld` as 0 (unknown), because the replicas may hold versions that this node hasn't seen.
     this.#askOthers(bytes, { kind: 'written', dot, context, versionsHeld: 0, state: record.state, report });
   }
 

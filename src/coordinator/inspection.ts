@@ -9,7 +9,7 @@ import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
 
-/** A key and the map version that was used to place it. */
+/** A key, and the version of the cluster map that was used to look up its replicas. */
 export interface AskedKey {
   readonly recordKey: Uint8Array;
   readonly placedBy: number;
@@ -68,9 +68,9 @@ export type FoundWrite =
     };
 
 /**
- * Looks up a write by request ID, and resolves as soon as any replica has it. A `not-seen` result has two requirements. First,
- * every replica must have responded or failed, because the write may have reached only one of them. Second, the replicas that
- * responded must be enough to meet the consistency level.
+ * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only if two conditions hold.
+ * First, every replica has responded or failed, because the write may have reached only one of them. Second, enough replicas have
+ * responded to meet the consistency level.
  */
 export function findWrite(
   clients: readonly ReplicaClient[],

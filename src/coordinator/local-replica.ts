@@ -110,7 +110,7 @@ export class LocalReplica implements ReplicaClient {
     }
     const response = this.#inTime(timeoutMs, done);
     const { origin, sync, receiverMark } = options;
-    // This hint was meant for a former replica that this node has replaced. Check it in the same way as a hint from a peer.
+    // A local hint was originally addressed to a replica that this node has replaced. Like a hint from a peer, it may be outdated.
     if (origin === 'hint' && this.#isOutdated(recordKey, record, receiverMark ?? 0)) {
       response({ kind: 'failed', reason: 'outdated' });
       return;

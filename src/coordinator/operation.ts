@@ -16,7 +16,7 @@ export interface ReadOperation {
   /** Weaker levels to try, in order, if `strength` can't be met in time. */
   readonly fallback: readonly ConsistencyLevel[];
   readonly minContext: CausalContext | undefined;
-  /** The client's deadline minus the time to send the response, in monotonic milliseconds. */
+  /** The client's deadline minus a margin for sending the response, in monotonic milliseconds. */
   readonly deadlineMs: number;
 }
 

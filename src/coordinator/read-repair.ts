@@ -33,8 +33,8 @@ export interface ReadRepairOptions {
 
 export interface RepairOutcome {
   /**
-   * True if enough intact replicas responded that their records must include every acknowledged version. In that case, a corrupt
-   * local record is restored from those records if there is enough time.
+   * True if enough intact replicas responded to guarantee that their records include every acknowledged version. In that case, if
+   * the local record is corrupt, it is restored from those records, time permitting.
    */
   readonly restorable: boolean;
   /** True if `restorable` is true and none of those replicas has a record. A write can then discard the corrupt record. */
@@ -100,8 +100,8 @@ export class ReadRepair {
     const restoreFrom = restoreGroupsOf(owners);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
-    // If a record is corrupt, read the replicas again before restoring it. A new write may have been acknowledged after the first
-    // responses were sent, possibly by the corrupt replica too. A record restored from those responses would lose that write.
+    // If a record is corrupt, read the replicas again before restoring it. Since the first read, the replicas (including the
+    // corrupt one) may have acknowledged a new write. Restoring the record from the first read would lose that write.
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
@@ -126,7 +126,7 @@ export class ReadRepair {
   ): Promise<RepairOutcome> {
     if (!isBehind) return await this.now(bucket, recordKey, deadlineMs);
     const context = contextOfIntent(intent);
-    // A record lists only its most recent request IDs, so a retry needs a separate lookup.
+    // A record lists only its most recent request IDs, so finding the earlier attempt of a retried update takes a separate lookup.
     const retried = 'changes' in intent && intent.isRetry ? intent.requestId : undefined;
     const { lists, self } = this.#deps;
     if (!lists.hasBucket(bucket.name)) return nothingLearned;

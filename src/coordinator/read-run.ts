@@ -36,7 +36,7 @@ export interface ReadAttempt {
 export interface ReadRunOptions {
   readonly recordKey: Uint8Array;
   readonly bucket: Bucket;
-  /** The map version that was used to place the key. */
+  /** The version of the cluster map that was used to look up the key's replicas. */
   readonly placedBy: number;
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
@@ -58,7 +58,7 @@ export type ReadRunResult =
       readonly core: ReadCore;
       readonly repairStarted: boolean;
     }
-  /** `wrong-layout` means that a replica has a newer cluster map, so the key must be placed again. */
+  /** `wrong-layout` means that a replica has a newer cluster map, so the key's replicas must be looked up again. */
   | { readonly kind: 'unmet' | 'context-not-reached' | 'wrong-layout'; readonly core: ReadCore };
 
 /** The fraction of the remaining time reserved for fallback levels, which also need to fetch and repair records. */
@@ -135,7 +135,7 @@ export class ReadRun {
         return;
       case 'repair':
         this.#repair(step.record, step.nodes);
-        // Enough replicas may already have the record. A repair that the level doesn't require must not delay the response.
+        // Check again without waiting for the repairs, because enough replicas may already have the record to meet the level.
         this.#again = true;
         return;
       case 'answer':
@@ -190,13 +190,13 @@ export class ReadRun {
     this.#advance();
   }
 
-  /** Responses under different cluster maps must not be counted together, so `wrong-layout` ends the run. */
+  /** Handles a failed call. `wrong-layout` ends the read, because a quorum can't mix responses from different map versions. */
   #failed(node: NodeId, reason: ReplicaFailureReason): void {
     this.#core.failed(node, reason);
     if (reason === 'wrong-layout') this.#finish({ kind: 'wrong-layout', core: this.#core });
   }
 
-  /** This fault injection is safe because a digest mismatch only makes the run fetch the full record. */
+  /** Injects a digest mismatch. This is safe because a mismatch only causes the full record to be fetched. */
   #maybeAlterDigest(digest: Digest): Digest {
     return this.#deps.env.rarePath('read-digest-differs') ? `${digest} differs` : digest;
   }
@@ -211,8 +211,8 @@ export class ReadRun {
   }
 
   #repair(record: VersionedRecord, nodes: readonly NodeId[]): void {
-    // Don't repair after the deadline. The process may have paused for so long that the replicas have garbage-collected a tombstone
-    // that superseded part of this record (ADR 16).
+    // Don't repair after the deadline. During a long process pause, the replicas may have garbage-collected a tombstone for one of
+    // this record's versions. Sending the record would then resurrect that version (ADR 16).
     if (this.#deps.env.clock.monotonicMs() > this.#options.deadlineMs) {
       for (const node of nodes) this.#core.failed(node, 'timed-out');
       return;

@@ -36,7 +36,7 @@ export interface ImportOperation {
   /** In monotonic milliseconds. */
   readonly deadlineMs: number;
   readonly recordBytesMax: number;
-  /** True if the bucket's quota allows keys to grow. */
+  /** True if the bucket is below its storage quota, so the import may increase the key's size. */
   readonly mayGrow: boolean;
 }
 
@@ -129,7 +129,7 @@ function replicate(
   const lacking = tooFewUp(groups, isUp);
   if (lacking !== undefined) throw lacking;
   const leftMs = deadlineMs - env.clock.monotonicMs();
-  // After the deadline, the merged record is unsafe to send: a tombstone that superseded part of it may have been collected.
+  // Don't send the record after the deadline. It could resurrect a deleted version whose tombstone has been garbage-collected.
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
   const sync = bucket.durability !== 'buffered';
@@ -161,7 +161,7 @@ function replicate(
         (response) => responded(replica, response),
         layoutVersion,
       );
-    // If a learner misses the record, anti-entropy delivers it during the membership change.
+    // Learners are future replicas. If one misses the record, anti-entropy delivers it during the membership change.
     for (const node of learners)
       clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, layoutVersion);
   });

@@ -56,7 +56,7 @@ export type MergeResponse =
       readonly kind: 'merged';
       readonly changed: boolean;
       readonly synced: boolean;
-      /** The replica's record after a read repair. Set only if the replica dropped a write that it knew was superseded. */
+      /** The replica's record after a read repair. Set only if the replica discarded one of the received versions as superseded. */
       readonly withoutReplaced?: Uint8Array;
     }
   | FailedCall;
@@ -70,7 +70,7 @@ export type KeepResponse = HintOutcome | FailedCall;
 
 export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
-/** `placedBy` is the map version that the caller used to place the key. A replica with a different version rejects the call. */
+/** `placedBy` is the map version that the caller used to find the replicas. A replica on another version rejects the call. */
 export interface ReplicaClient {
   readonly node: NodeId;
   read(
@@ -115,7 +115,7 @@ export interface ReplicaClient {
 
 /** The interface through which the local replica creates new versions. */
 export interface CoordinatingReplica {
-  /** Returns a number that changes whenever the record is found to be corrupt, and so may be replaced by a peer's copy. */
+  /** Returns a number that changes each time the record is found to be corrupt. A peer's copy may replace a corrupt record. */
   corruptionOf(recordKey: Uint8Array): number;
   /** Returns `undefined` if `coordinate` can be called now. Otherwise, await the returned promise and call this again. */
   prepare(): Promise<void> | undefined;
@@ -185,7 +185,7 @@ export interface CoordinatorParts {
   readonly siblingAlarm: Pick<SiblingAlarm, 'noticed'>;
 }
 
-/** Raises the alarm if the record has reached its bucket's sibling warning threshold. */
+/** Raises the sibling alarm if the record's sibling count has reached the bucket's warning threshold. */
 export function checkSiblings(
   { siblingAlarm }: CoordinatorParts,
   bucket: Bucket,
@@ -214,7 +214,7 @@ export interface Placed {
   readonly owners: readonly (readonly NodeId[])[];
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** The map version that was used to place the key. */
+  /** The version of the cluster map that this placement is based on. */
   readonly layoutVersion: number;
 }
 
@@ -225,7 +225,7 @@ export class PreferenceLists {
     this.#deps = dependencies;
   }
 
-  /** Places a key. The bucket is looked up by name because its replication factor may have changed. Throws OperationError. */
+  /** Finds a key's replicas. Looks up the bucket by name in case its replication factor has changed. Throws OperationError. */
   place(bucket: string, recordKey: Uint8Array): Placed {
     const { hash64, layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(bucket);
@@ -239,7 +239,7 @@ export class PreferenceLists {
     return this.#deps.layout.ownerClassOf(name) !== undefined;
   }
 
-  /** Returns whether this node still serves the map version that was used to place the key. */
+  /** Returns whether the placement is based on the cluster map that this node is currently using. */
   isCurrent({ layoutVersion }: Placed): boolean {
     return layoutVersion === this.#deps.layout.serving;
   }

@@ -98,7 +98,7 @@ type State =
   /** The caller timed out before the version was stored locally. If the version was created, it is still replicated. */
   | 'overdue';
 
-/** The maximum number of attempts to store the write again if the local record is repeatedly found to be corrupt. */
+/** The maximum number of times that `#storeAgain` tries to store the write if the local record keeps turning up corrupt. */
 const storeAgainTries = 4;
 /** The minimum timeout for the other replicas to store a record, even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
@@ -123,7 +123,7 @@ export class ReplicatedWrite {
   readonly #response: PromiseWithResolvers<WriteResult | MisplacedWrite> = Promise.withResolvers();
   #plan: WritePlan;
   #state: State = 'waiting';
-  /** The replicas that have a newer cluster map, while this node waits for that map. */
+  /** The replicas that reported a newer cluster map. Set only while this node is waiting to receive that map. */
   #ahead: NodeId[] | undefined;
   /** Set once the local replica has created the version. */
   #made: MadeVersion | undefined;
@@ -216,7 +216,7 @@ export class ReplicatedWrite {
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
-  /** Rejects with the error for the client, but waits until the state that caused the error is on disk. */
+  /** Rejects with a client-facing error. It first waits for the record that caused the rejection to reach the disk. */
   async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
@@ -300,7 +300,7 @@ export class ReplicatedWrite {
     if (canBeHinted) this.#missed(replica);
   }
 
-  /** Handles a replica that has a newer cluster map. Responses under different maps must not be counted together. */
+  /** Handles a replica that has a newer cluster map. A quorum can't mix responses from different map versions. */
   #misplaced(core: WriteCore, replica: NodeId): void {
     if (this.#state === 'decided' || this.#state === 'overdue') {
       this.#missed(replica);
@@ -342,7 +342,7 @@ export class ReplicatedWrite {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // For a retried request, the version hasn't been sent yet, because the original attempt had to reach the disk first.
+    // A retry hasn't sent the version yet, because it first had to wait for the original attempt's disk write.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
@@ -394,8 +394,8 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Stores the write again if the local record was found to be corrupt before the other replicas had the write. This is necessary
-   * because this node has already counted its own copy, but the restored record may lack the write. Rejects on failure.
+   * Stores the write again if the local record was found to be corrupt before the other replicas received the write. The local copy
+   * already counts toward the level, but a record restored from those replicas may lack the write. Rejects on failure.
    */
   async #storeAgain(bytes: Uint8Array): Promise<void> {
     const { replica, repairs, clientOf, self, env } = this.#deps;
@@ -448,7 +448,7 @@ export class ReplicatedWrite {
     else this.#isCorruptEarly = true;
   }
 
-  /** Stores one hint for a replica that may have missed the write, unless a fallback node is responsible for it. */
+  /** Stores a hint for a replica that may have missed the write, unless this node or a fallback node already has that hint. */
   #missed(replica: NodeId): void {
     if (this.#fallbackTargets?.has(replica) === true || this.#left?.has(replica) === true) return;
     this.#left ??= new Set();

@@ -31,7 +31,7 @@ interface ReadKey {
   waiting: WaitingReads | undefined;
 }
 
-/** The number of concurrent reads of one key before further reads are coalesced. */
+/** Once this many reads of one key are in flight, further reads are coalesced. */
 const runningMax = 4;
 /** The maximum time to wait for earlier reads, which may be stuck on an unresponsive replica. */
 const waitMsMax = 20;
@@ -55,7 +55,7 @@ export class SharedReads {
       this.#keys.set(name, key);
     }
     const { env } = this.#deps;
-    // This fault injection is safe because waiting for one earlier read is as correct as waiting for four.
+    // This fault injection is safe because the threshold for coalescing reads doesn't affect correctness.
     const isHot = key.running >= runningMax || (key.running > 0 && env.rarePath('reads-share-early'));
     if (!isHot || !canShare(operation)) return this.#begin(key, operation);
     if (key.waiting === undefined) return this.#wait(key, operation);

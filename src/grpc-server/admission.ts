@@ -19,7 +19,7 @@ const uploadShare = 1 / 4;
 const responsesRemembered = 16;
 
 export class Admission {
-  /** Limits the extra request data that high-latency clients may send before the node has read it. */
+  /** Limits the extra flow control window that high-latency clients are given for sending requests. */
   readonly uploads: UploadBudget;
   readonly #env: Env;
   readonly #options: AdmissionOptions;
@@ -82,7 +82,7 @@ export class Admission {
    * has started, it is too late to limit the memory that its response uses.
    */
   get expectedResponseBytes(): number {
-    // Round up, or floating-point error would accumulate and the node would never count as idle again.
+    // Round up to an integer. Fractions would leave rounding errors in the in-flight byte count, which would never return to zero.
     return Math.ceil(this.#expectedResponseBytes);
   }
 
@@ -132,15 +132,15 @@ export class Admission {
   /** Resumes waiting pipelines in FIFO order until the node is full again. */
   #wake(): void {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
-    // A pipeline that still doesn't fit rejoins the end of the queue, so one pass is enough.
+    // A pipeline that still can't be admitted rejoins the end of the queue, so one pass is enough.
     for (let left = this.#waiting.length; left > 0; left--) {
       if (this.#requests >= requestsInFlightMax || this.#bytes >= bytesInFlightMax) return;
       const before = this.#waiting.length;
       const resume = this.#waiting.shift();
-      // A resumed pipeline may end other pipelines, which reenters this method.
+      // The queue may already be empty, because a resumed pipeline can end other pipelines and so reenter this method.
       if (resume === undefined) return;
       resume();
-      // The pipeline didn't fit, so the pipelines behind it keep waiting too.
+      // The pipeline couldn't be admitted and has rejoined the queue, so don't try the pipelines behind it.
       if (this.#waiting.length >= before) return;
     }
   }

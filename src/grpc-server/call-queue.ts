@@ -23,7 +23,7 @@ export interface QueuedCall {
   rejectLate?(): void;
 }
 
-/** The maximum number of calls started per tick. Their reads finish in the same tick, so admission limits apply per batch. */
+/** The maximum number of calls started per tick. Reads finish within the tick, so admission control sees one batch at a time. */
 const callsPerTick = 32;
 /**
  * The maximum number of calls rejected per tick because they have reached or nearly reached the queuing time limit. The queue must
@@ -31,7 +31,7 @@ const callsPerTick = 32;
  * served.
  */
 const rejectionsPerTick = 1_024;
-/** If the queue was empty at any point in this many milliseconds, a backlog counts as a burst or a GC pause, not overload. */
+/** If the queue has been empty within the last `burstMs`, a backlog is attributed to a burst or a GC pause, not to overload. */
 const burstMs = 100;
 /** Limits the expected total response size of the calls started in one tick. At least `callsPerTickMin` calls start. */
 const bytesPerTick = 32 * 1024 * 1024;

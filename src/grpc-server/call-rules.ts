@@ -44,7 +44,7 @@ export class CallRules {
     for (const stream of this.#longStreams()) if (stream.connection === connection) stream.shutdown();
   }
 
-  /** Returns a copy, because streams remove themselves from the sets when they end. */
+  /** Returns a snapshot of the open long-lived streams. It is safe to iterate over while streams end and unregister. */
   #longStreams(): readonly LongStream[] {
     return [...this.#duplexes, ...this.#watches];
   }

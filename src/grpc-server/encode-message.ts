@@ -11,7 +11,7 @@ const keptBytesMax = 256 * 1024;
 
 let kept: BinaryWriter | undefined;
 
-/** A message type whose `encode` accepts a writer. Generated types do, but `MessageType` must also fit third-party types. */
+/** A message type whose `encode` accepts a writer. It is separate from `MessageType`, which also covers third-party types. */
 interface WritingType<T> {
   encode(message: T, writer: BinaryWriter): { finish(): Uint8Array };
 }

@@ -200,9 +200,7 @@ const statuses: {
   }),
 };
 
-/**
- * Returns true if the field's limit protects a node resource (the stored record or the headers), not just the request's validity.
- */
+/** Returns true if the field's limit is a resource limit, such as the size of the stored record or of the request headers. */
 function isResource(field: string): boolean {
   // In a batch, the field is prefixed with the item's path.
   return field === 'metadata' || field === 'record' || field.endsWith('.record');

@@ -38,7 +38,7 @@ export const ownHeaders: ReadonlySet<string> = new Set([
 
 const noBytes: Buffer = Buffer.alloc(0);
 
-/** Collects the single request message of a plain call, and tracks the end of the call. Error messages match those of grpc-js. */
+/** Collects the request message of a unary call that bypasses grpc-js, and tracks when the call ends. Errors match grpc-js. */
 export abstract class PlainCall {
   request: Buffer = noBytes;
   readonly #messageBytesMax: number;

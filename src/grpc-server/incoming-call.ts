@@ -64,7 +64,7 @@ export type CallStream = Pick<ServerHttp2Stream, 'writableEnded' | 'close'> &
     readonly movedMs?: number;
   };
 
-/** A placeholder for a closed connection. */
+/** A placeholder that identifies the connection of a call whose connection has already closed. */
 export const nobody: object = {};
 
 /** The header in which a gRPC library reports the number of previous attempts. */

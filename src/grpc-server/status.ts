@@ -26,7 +26,7 @@ export interface Attempt extends FailedOperation {
   readonly endsOthers?: boolean;
   /** The current cluster map version, or 0 if it is irrelevant to the failure. */
   readonly layoutVersion: number;
-  /** Encodes the context of the key's record, for failures that the client can resolve. */
+  /** Encodes the key's causal context, which the client needs in order to resolve a conflict. */
   readonly encodeContext: ((record: VersionedRecord | undefined) => Uint8Array) | undefined;
 }
 
@@ -195,7 +195,7 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
 /** Returns undefined to leave the retry delay to the library. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
   if (!safeToRetry || finalReasons.has(reason)) return neverRetry;
-  // If the outcome is unknown, the conflict may be with an earlier attempt of the same write. A retry can then succeed, because a
+  // If the outcome is unknown, the write may have conflicted with its own earlier attempt. A retry can then succeed, because a
   // replica that has seen the request ID returns the original response.
   const inDoubt = writeOutcome === WireOutcome.WRITE_OUTCOME_UNKNOWN;
   if (keyReasons.has(reason) && !inDoubt) return neverRetry;

@@ -3,7 +3,7 @@
 import type { AuditLog } from '../../access/audit-log.ts';
 import type { Call, Service } from '../../grpc-server/service.ts';
 
-/** The audited verbs. `delete` matches only range deletions, because single-key operations are audited separately as writes. */
+/** Calls that require one of these verbs are audited. `delete` covers only range deletions. A Delete is audited as a write. */
 const told: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
 
 export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefined): Service {

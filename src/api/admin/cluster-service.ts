@@ -210,7 +210,7 @@ function ownedFraction(
   return heldPartitions(ownerClass, id).length / partitions;
 }
 
-/** Describes a node that has no partitions. */
+/** Builds the `ClusterMember` message for a node that has no partitions. */
 function nodeMessage(
   { id, host, clientPort, peerPort, zone, weight }: MapMember,
   state: MemberState,
@@ -269,7 +269,7 @@ function configurationText({ clusterId, replication, partitions, present }: Clus
   // In a configuration file, no bucket's replication factor may exceed the cluster's.
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
   const cluster = { id: clusterId, replication: most, partitions };
-  // Configuration files have no ring names. A replacement node gets its ring name only from the cluster map.
+  // The configuration file has no setting for `ringName`, so omit it. A replacement node gets its ring name from the cluster map.
   const members = present.members.map(({ ringName: _, ...member }) => member);
   return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets }));
 }

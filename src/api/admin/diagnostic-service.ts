@@ -107,7 +107,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       async getNodeStatus() {
         const { gauges, alarms } = snapshot();
         const whole: Record<string, number> = {};
-        // The proto field holds only unsigned integers.
+        // Round and clamp the gauges, because the proto field holds only unsigned integers.
         for (const [name, value] of Object.entries(gauges)) whole[name] = Math.max(0, Math.round(value));
         return { node: nodeMessage(self, topology, false), gauges: whole, alarms: [...alarms] };
       },

@@ -124,7 +124,7 @@ export function compareViews(
       if (response.kind === 'found' && covers(response.record.clock, dot)) continue;
       if (lackedSinceMicros === undefined || writtenAt < lackedSinceMicros) lackedSinceMicros = writtenAt;
     }
-    // A CRDT records only the time of its latest change.
+    // A CRDT has no timestamps for individual writes, so use the time of its latest change.
     const { state, clock = emptyClock } = merged ?? {};
     if (state === undefined || (response.kind === 'found' && descends(response.record.clock, clock)))
       continue;

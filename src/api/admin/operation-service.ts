@@ -39,7 +39,7 @@ export interface OperationServiceDependencies {
   readonly deletions: DeleteRangeDependencies;
 }
 
-/** A caller that may delete the keys under a prefix may also delete them with a range deletion. */
+/** A range deletion requires the same permission as deleting the keys under its prefix one by one. */
 const deletePermission: Permission<StartDeleteRequest> = {
   verb: 'delete',
   on: ({ range }) => rangeTarget(range),
@@ -158,7 +158,7 @@ async function watch(
     if (operations.isStopped) throw new OperationError({ kind: 'draining' });
     await sleep(env.timers, watchMs);
     const now: OperationView | undefined = operations.get(id);
-    // Views are immutable, so a new object means that there was progress.
+    // An `OperationView` is immutable, so a different object means that the operation has made progress.
     if (now !== undefined && now !== seen) await call.send({ operation: operationMessage(now, self) });
     seen = now;
   }

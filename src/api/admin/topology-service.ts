@@ -126,7 +126,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
   );
 }
 
-/** Changes within this interval are batched, because the nodes on a dead host fail in quick succession. */
+/** Topology changes within this interval are batched, because when a host dies, its nodes are marked down in quick succession. */
 const gatherMs = 100;
 
 /** Sends the topology after each change. A slow client skips intermediate states, so at most one message is queued. */

@@ -38,7 +38,7 @@ export async function batchGet(
   });
 }
 
-/** `mutations` lists the operations that a batch may contain. */
+/** Serves BatchWrite. `mutations` lists the operations that a batch may contain. */
 export async function batchWrite(
   request: BatchWriteRequest,
   call: StreamingCall<BatchWriteResponse>,
@@ -88,7 +88,7 @@ function runBatch<Response>(
     let blocked = false;
     const advance = (): void => {
       while (next < count && !call.cancelled && !blocked && running < concurrency) {
-        // Always keep one item running, however loaded the node is.
+        // Always allow at least one item to run, even if the node is at capacity.
         if (running > 0 && !call.hasRoomFor(running)) break;
         running++;
         item(next++).then(finished).catch(reject);

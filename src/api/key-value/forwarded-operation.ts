@@ -83,7 +83,7 @@ export class ForwardedOperations {
   }
 }
 
-/** Lists a table's names, as in `get, put, delete or touch`. */
+/** Formats the names in an operation table as a list, such as `get, put, delete or touch`. */
 export function oneOf(operations: object): string {
   const names = Object.keys(operations);
   return `${names.slice(0, -1).join(', ')} or ${names.at(-1)}`;

@@ -33,7 +33,7 @@ let lastResult: ReadResult | undefined;
 let lastView: ReadView | undefined;
 let lastResponse: GetResponse | undefined;
 
-/** Builds the Get response. The last one is cached, because concurrent reads of a hot key share a result and finish together. */
+/** Builds the Get response. The latest response is cached, because concurrent reads of a hot key often share one result. */
 function responseOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
   const isKnown =
     result === lastResult && view.onConflict === lastView?.onConflict && view.omitData === lastView.omitData;

@@ -93,7 +93,7 @@ function setField(to: MergedValue, field: FieldValue): void {
   }
 }
 
-/** Returns the changes that build this value from an empty key. */
+/** Returns the changes that produce this value when they are applied to an empty key. */
 export function changesTo(value: MergedValue, path: readonly string[] = []): readonly Change[] {
   const changes: Change['change'][] = [];
   const { count, countUp, atLeast, atMost, flag, assign, set, onceSet } = value;

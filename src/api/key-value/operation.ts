@@ -92,7 +92,7 @@ export interface Circumstances {
    * the field name, while a prefix such as `keys[3]` replaces `key`. Empty outside a batch.
    */
   readonly fieldPrefix: string;
-  /** The client's call, or `undefined` if another node forwarded the request and has already counted it. */
+  /** The client's call. It is `undefined` for a forwarded request, which the forwarding node has already accounted for. */
   readonly call?: Pick<Call, 'address'> | undefined;
 }
 
@@ -198,7 +198,10 @@ export class OperationRun<Name extends OperationName> {
     return this.#operation.kind === 'write' && (this.#request.key?.group?.length ?? 0) > 0;
   }
 
-  /** Enables key groups, after validating the key because enabling them prevents downgrades. Rejects with OperationError. */
+  /**
+   * Validates the key, then enables key groups. Validation comes first because a cluster can't be downgraded once key groups are
+   * enabled. Rejects with OperationError.
+   */
   async openGroups(): Promise<void> {
     this.key(this.#request.key);
     await this.node.groups.open(this.how.deadlineMs);

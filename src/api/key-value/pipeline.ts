@@ -152,7 +152,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     // This fault injection is safe because each in-flight operation calls `#advance` when it completes.
     if (inFlight > 0 && this.#deps.env.rarePath('pipeline-of-one')) return false;
     const coming = this.#runningReads * this.#deps.admission.expectedResponseBytes;
-    // One read is always allowed, however large its response may be.
+    // If only one operation is running, ignore its expected response size, so that a large read never blocks the stream.
     return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
   }
 
@@ -207,7 +207,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
         admission.answered(weightOf(result));
       }
       this.#ids.delete(id);
-      // Count the result's bytes before calling `leave`, which may admit other requests.
+      // Account for the result's memory first, because `leave` may admit other requests.
       this.#push(result);
       admission.leave(bytes);
     });
@@ -251,7 +251,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       const all = from === 0 && to === results.length;
       this.#unsentBytes -= bytes;
       sentBytes += bytes;
-      // The gRPC server accounts for the bytes from this point on.
+      // Once the results are passed to `send`, the gRPC server accounts for their memory.
       this.#blocked = !this.#call.send({ results: all ? results : results.slice(from, to) });
       from = to;
     }

@@ -69,7 +69,7 @@ export const touch: ClientOperation<'touch'> = {
       recordKey,
       strength: readStrength(write.strength, bucket),
       fallback: [],
-      // The touched value must include every write that the caller has seen.
+      // The read must reflect every write that the caller has seen.
       minContext: context,
       deadlineMs: write.deadlineMs,
     };
@@ -139,7 +139,8 @@ async function replayedTouch(
   return {
     applied: true,
     context: tokens.encode(contextAfterWrite(context ?? emptyContext, found.dot, latest), recordKey),
-    // One replica is known to have the write. The level that the first attempt reached is unknown.
+    // Report one acknowledgment, because only one replica is known to have the write. The consistency level that the first attempt
+    // achieved is unknown.
     report: {
       achieved: 0,
       acked: 1,

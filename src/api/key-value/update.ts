@@ -9,7 +9,7 @@ import { expiryOf, requestIdOf } from './request-options.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
 import { writeReportMessage } from './write-response.ts';
 
-/** A timestamp earlier than every expiration time. It lets the response show a value that expired during replication. */
+/** Used as the current time for an update's response, so that the value is returned even if it expired during replication. */
 const beforeAnyExpiry = 0;
 
 export const update: ClientOperation<'update'> = {

@@ -77,10 +77,11 @@ export async function outcomeOfLinearizable(
   const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
     ...run.keyOperation(key, readRequest),
-    // Forward a Get to the leader. The leader's read makes the acceptors agree on the key, so that this node can then read it.
+    // If another node is the leader, forward a Get to it. That read brings the acceptors into agreement on the key, after which
+    // this node can read the record from them.
     encodeForwarded: () => encodeOperation('get', get),
   };
-  /** The leader's response to the Get. It has no request IDs, so this node reads them from a record that is at least as new. */
+  /** The leader's response to the Get. It has no request IDs, so those come from a record with the same or a later revision. */
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
@@ -90,8 +91,8 @@ export async function outcomeOfLinearizable(
       const { state } = result;
       const found = findRequest(state.requests, { id: digest64(requestId) });
       const isApplied = found.kind === 'applied';
-      // This record may not have reached a majority yet. However, a request in the record is known to be committed if its revision
-      // is no higher than the revision that the leader returned.
+      // This record may not have reached a majority yet. However, a write listed in the record is known to be committed if the
+      // write's revision is no higher than the one that the leader returned.
       if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
         const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
         return {

@@ -78,8 +78,9 @@ export async function updateLinearizable(
     ...choices,
     condition,
     change,
-    // Don't store the request ID for running totals: the counter detects their retries itself, and a key remembers only a few IDs.
-    // An update with a context still needs the ID. Without it, a retry would fail because the first attempt made the context stale.
+    // A key stores only a few request IDs, so don't use one up on a running total, whose retries the counter already detects. An
+    // update with a context still needs its ID stored. Otherwise a retry would fail, because the first attempt made the context
+    // stale.
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,
   };

@@ -85,7 +85,8 @@ export async function touchLinearizable(
   const causality = { $case: 'context', value: context } as const;
   const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
   const choices = writeChoices({ causality, options }, key, asked);
-  // Use the condition only if it comes from a context. Otherwise a bucket that rejects blind writes would reject the touch.
+  // Apply only a condition that comes from a context. The blind write mode REJECT also implies a condition (that the key is
+  // absent), which must not apply to a touch.
   const condition = choices.from === 'context' ? choices.condition : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;

@@ -1,4 +1,4 @@
-/** Advances the revisions of linearizable keys past those of imported records. */
+/** Ensures that new revisions of linearizable keys are higher than the revisions of imported records. */
 
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { restorableRevisionMax, revisionFloor } from '../../core/linearizable/revision-floor.ts';

@@ -94,7 +94,7 @@ class RangeDeletion {
   async execute(): Promise<void> {
     const { scans, node } = this.#deps;
     const { bucket, range } = this.#range;
-    // A weaker read could miss keys, which would then survive a deletion that reports success.
+    // A scan at a weaker consistency level could miss keys. The deletion would then report success without deleting them.
     const strength =
       bucket.conflictPolicy === 'linearizable'
         ? linearizable

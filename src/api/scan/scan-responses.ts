@@ -1,4 +1,4 @@
-/** Builds Get responses for scanned keys, from the scanned record if all replicas agree and from a separate read otherwise. */
+/** Builds Get responses for scanned keys. If all replicas agree, the scanned record is used. Otherwise the key is read again. */
 
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';

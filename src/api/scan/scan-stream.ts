@@ -28,14 +28,14 @@ export interface ScanningNode extends OperationDependencies {
 export interface FoundRow<Row> {
   /** The row to send, or `undefined` if the key is only counted. */
   readonly row: Row | undefined;
-  /** The stored size of the key and the data that is sent for it. */
+  /** The size of the key plus the data returned for it, measured in stored bytes. */
   readonly bytes: number;
 }
 
 export interface FoundMessage<Row> {
   readonly rows: Row[];
   readonly resumeToken: Uint8Array;
-  /** The progress of the whole scan, including earlier requests. */
+  /** The progress of the whole scan, including the earlier requests that this one resumes. */
   readonly progress: { readonly fraction: number; readonly rows: number; readonly bytes: number };
   readonly done: boolean;
 }

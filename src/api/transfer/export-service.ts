@@ -64,7 +64,7 @@ export async function exportRecords(
   try {
     isWhole = await serveScan('Export', bucket, call, node, () => exportOf(request, node));
   } finally {
-    // An export is audited, because it gives the caller a whole bucket.
+    // Exports are audited, because they give the caller the contents of an entire bucket.
     const identity = call.rights?.describe().identity ?? '';
     const outcome = isWhole ? 'done' : 'failed';
     node.audit?.tell({ event: 'administration', method: 'Export', identity, request: { bucket }, outcome });

@@ -28,7 +28,7 @@ import { requestIdOf } from '../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
 
-/** The largest value that any bucket can allow. A bucket's current limit isn't used, because older values may exceed it. */
+/** The highest value size limit that a bucket can have. The current limit isn't used, because older values may exceed it. */
 const valueBytesMax = 1024 * 1024;
 const noBytes = new Uint8Array(0);
 
@@ -66,8 +66,8 @@ function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
 }
 
 /**
- * Exports a linearizable key, or returns `undefined` if it has no value. Its history can't be merged, so the record has a single
- * version: the visible value, identified by its revision.
+ * Exports a linearizable key, or returns `undefined` if it has no value. Linearizable keys have no mergeable history, so the
+ * exported record has a single version: the current value, identified by its revision.
  */
 export function exportedValue(
   recordKey: Uint8Array,

@@ -38,11 +38,11 @@ export interface ImportDependencies extends OperationDependencies {
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
 const recordsMax = 1_000;
-/** A record that merges concurrent writes can be this many times larger than the size limit for client writes. */
+/** Merging concurrent writes can grow a record to this multiple of the size limit for client writes. */
 const mergedMax = 4;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;
-/** The required permissions. An import replaces and deletes values, and it writes causal histories as a repair does. */
+/** The permissions that an import requires. It can replace and delete values, and like a repair, it writes causal history. */
 const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
 
 const attempt = {
@@ -57,7 +57,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   readonly #deps: ImportDependencies;
   readonly #options: DeadlineOptions;
   readonly #call: Call;
-  /** The current message, followed by any that were already in flight when reading paused. */
+  /** The message being processed, followed by any messages that arrived after the stream was paused. */
   readonly #messages: { readonly records: readonly ExportedRecord[]; readonly bytes: number }[] = [];
   /** The pieces of a record that is too large for one message. */
   readonly #pieces: Uint8Array[] = [];
@@ -135,7 +135,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
 
   #next(): void {
     if (this.#isWorking || this.#isBlocked || this.#ending.signal.aborted) return;
-    // The client resends unacknowledged messages to another node.
+    // It is safe to fail the stream, because the client resends unacknowledged messages to another node.
     if (this.#isDraining) {
       this.#fail({ kind: 'draining' });
       return;

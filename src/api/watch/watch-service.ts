@@ -99,7 +99,7 @@ function permissionTarget(target: WatchRequest['target']): Target {
 export interface WatchTarget {
   readonly bucket: Bucket;
   readonly keys: WatchedKeys;
-  /** Uniquely identifies the target. Requests with the same target have the same scope. */
+  /** A unique encoding of the watched key or range. Requests that watch the same keys get the same scope. */
   readonly scope: Uint8Array;
 }
 
@@ -133,7 +133,7 @@ function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
   return scope;
 }
 
-/** The client's position in the watch after it has received a message. */
+/** The position that the client has reached in the watch once it receives a message. */
 type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
 
 interface SizedChange {

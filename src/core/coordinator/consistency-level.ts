@@ -73,7 +73,7 @@ export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonl
   return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
 }
 
-/** Requires a majority of each replica set. */
+/** Returns response groups that require a majority of each replica set. */
 export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
   return owners.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
 }

@@ -60,10 +60,10 @@ export type Failure =
       readonly kind: 'not-enough-replicas';
       readonly required: number;
       readonly alive: number;
-      /** The cause and the remedy, if a retry cannot help. */
+      /** An explanation of the cause and how to fix it. Set only if retrying won't help. */
       readonly advice?: string | undefined;
     }
-  /** The request was sent, but too few replicas responded in time (`quorum-timeout`) or at all (`replica-failure`). */
+  /** The request was sent, but the level wasn't met: time ran out (`quorum-timeout`) or replicas failed (`replica-failure`). */
   | {
       readonly kind: 'quorum-timeout' | 'replica-failure';
       readonly outcome: WriteOutcome;

@@ -40,7 +40,7 @@ export type ReadStep =
 export interface ReadCoreOptions {
   /** The replicas that are up, in order of preference. No other node is queried. */
   readonly candidates: readonly NodeId[];
-  /** The required responses. "No record" counts like any other response. */
+  /** The number of responses required from each replica set. A replica that reports having no record still counts. */
   readonly groups: readonly ResponseGroup[];
   /** Whether to repair before responding. True at QUORUM and above. */
   readonly blockingRepair: boolean;
@@ -85,7 +85,7 @@ export class ReadCore {
   #corrupt: Set<NodeId> | undefined;
   /** The digest that each corrupt replica was restored to, or `undefined` if the restore failed. */
   #restored: Map<NodeId, Digest | undefined> | undefined;
-  /** The record in each replica's unacknowledged repair. The merged record may have changed since the repair was sent. */
+  /** The record sent to each replica that has a repair in flight. It may be older than the current merged record. */
   #repairing: Map<NodeId, Held> | undefined;
   #groups: readonly ResponseGroup[];
   #groupBits: readonly number[] | undefined;
@@ -314,7 +314,7 @@ export class ReadCore {
   #toFetch(): NodeId[] {
     const known = new Set<Digest>();
     for (const response of this.#responses.values()) {
-      // A repaired replica's original record is part of the merged record, so its first digest is known too.
+      // Also count the digest from before any repair, because that record has already been merged.
       if (response.full) known.add(response.digest).add(response.firstDigest);
     }
     const nodes: NodeId[] = [];

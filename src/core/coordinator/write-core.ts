@@ -25,7 +25,7 @@ export interface WriteCoreOptions {
   readonly groups: readonly ResponseGroup[];
   /** True if only fsynced acknowledgments count. */
   readonly syncedOnly: boolean;
-  /** For sloppy handoff, the fallback nodes in order of preference. A stored hint counts as its replica's response. */
+  /** For sloppy handoff, the fallback nodes in order of preference. A stored hint counts as a response from its target. */
   readonly fallbacks?: readonly NodeId[];
   /** For sloppy handoff, the replicas that are probably down. They may still respond, but the write doesn't wait for them. */
   readonly down?: readonly NodeId[];
@@ -155,7 +155,7 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // This can overestimate, because a replica that hasn't responded and its fallback node are both counted until one responds.
+      // This can overestimate, because a pending replica is counted twice if a request to its fallback node is also pending.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };

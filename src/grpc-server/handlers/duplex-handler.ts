@@ -104,8 +104,8 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     const stream = streamOf(call);
     // Attach this listener last, because it starts the flow of messages.
     call.on('data', (bytes: Buffer) => {
-      // Ignore this message if the call has ended. grpc-js may have rejected a later one and told the client that nothing was
-      // applied.
+      // Ignore this message if the call has ended. grpc-js may already have rejected a later message on the stream and told the
+      // client that nothing was applied.
       if (this.#ended || stream.writableEnded) return;
       const request = decodeRequest(this.#method, bytes);
       if (isFailure(request)) {

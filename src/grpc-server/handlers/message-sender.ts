@@ -23,7 +23,7 @@ export interface MessageSenderDependencies {
   readonly hasEnded: () => boolean;
   /** Called when the queue empties after `send` returned false. */
   readonly drained: () => void;
-  /** Counts the bytes that the client has not read yet. */
+  /** Charges bytes that the client has not read yet to admission control. */
   readonly hold: (bytes: number) => void;
   readonly release: (bytes: number) => void;
 }

@@ -129,7 +129,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const { admission, failures, untaken, clock } = this.#parts;
     const method = this.#method;
     const mayReject = !method.writes && !method.alwaysOn;
-    // Don't encode a response that a full node would reject anyway.
+    // If the node has no room to buffer the response, reject the call before spending time on encoding.
     if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
       incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;

@@ -55,7 +55,7 @@ export function completeStatus(
   };
 }
 
-/** Percent-decodes a status message if possible. grpc-js doesn't encode the message that echoes an unknown path. */
+/** Percent-decodes a status message, or returns it unchanged on failure. grpc-js doesn't encode its unknown-method message. */
 function decoded(text: string): string {
   try {
     return decodeURI(text);

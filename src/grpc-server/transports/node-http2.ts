@@ -85,8 +85,8 @@ export function serveNodeHttp2(
 }
 
 /**
- * Widens the flow control windows so that a high-latency client can send more per round trip. node:http2 uses one window size for
- * all streams of a connection, so the connection keeps its share of the upload budget until it closes.
+ * Widens the flow control windows so that a high-latency client can send more per round trip. node:http2 can't set the window of an
+ * individual stream, so the connection holds its share of the upload budget until it closes.
  */
 function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void {
   session.setLocalWindowSize(connectionWindow);
