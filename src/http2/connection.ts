@@ -374,7 +374,7 @@ export abstract class Connection implements StreamHost, Session {
       if (increment === 0) throw protocolError('WINDOW_UPDATE with an increment of 0');
       this.output.sendWindow += increment;
       if (this.output.sendWindow > windowMax) throw windowTooLarge();
-      // Each update scans all blocked streams, so a flood of tiny updates is an attack.
+      // Rate-limit tiny updates. Each one triggers a scan of all blocked streams, so a flood of them could exhaust the CPU.
       if (increment < smallIncrement) this.guard.idleFrame(this.nowMs);
       this.output.resume();
       return;
@@ -394,7 +394,10 @@ export abstract class Connection implements StreamHost, Session {
     return id > this.lastStreamId || (id & 1) === 0;
   }
 
-  /** Returns the stream for DATA or trailers, or undefined if the frame is ignored or has just caused a reset (5.1). */
+  /**
+   * Returns the stream that a DATA or trailers frame belongs to. Returns undefined if the frame must be ignored, or if it caused
+   * the stream to be reset (5.1).
+   */
   protected streamOf(id: number): Http2Stream | undefined {
     const stream = this.streams.get(id);
     if (stream?.isHalfClosed === false) return stream;
@@ -403,7 +406,7 @@ export abstract class Connection implements StreamHost, Session {
       this.streamError(stream, errorCodes.streamClosed);
       return undefined;
     }
-    // The peer sent this frame before it received the RST_STREAM or GOAWAY.
+    // Ignore frames that the peer sent before it received this side's RST_STREAM or GOAWAY.
     if (this.resets.has(id) || id > this.servedUntil) return undefined;
     this.guard.idleFrame(this.nowMs);
     throw new ConnectionError(errorCodes.streamClosed, 'the stream is closed');

@@ -220,7 +220,7 @@ export class Output {
     this.#buffer = noBytes;
     const isKept = buffer.length <= keptBufferBytes;
     this.#socket.write(buffer.subarray(0, length), () => {
-      // The buffer can be reused. On a TLS socket, this callback is the first sign that the bytes have been consumed.
+      // Reuse the buffer. A TLS socket may still need the bytes until this callback runs.
       if (isKept && this.#buffer === noBytes) this.#buffer = buffer;
       for (const listener of waiting) listener();
       this.resume();

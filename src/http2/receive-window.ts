@@ -21,7 +21,7 @@ export class ReceiveWindow {
     this.#handshakeAtMs = handshakeAtMs;
   }
 
-  /** Handles a SETTINGS acknowledgment. The first one measures the round-trip time. */
+  /** Handles a SETTINGS acknowledgment. The first acknowledgment is used to measure the round-trip time. */
   acknowledged(nowMs: number): void {
     if (this.#streamWindow === 0) this.#streamWindow = uploadWindow(nowMs - this.#handshakeAtMs);
   }

@@ -42,7 +42,7 @@ export class ServerConnection extends Connection {
     if (this.servedUntil !== Number.POSITIVE_INFINITY && this.streams.size === 0) this.end();
   }
 
-  /** A client's GOAWAY triggers the same graceful shutdown, because its new streams may still be in transit. */
+  /** Handles a client's GOAWAY with a graceful shutdown, because streams that the client has opened may still be in transit. */
   protected override goneAway(): void {
     this.shutdown('');
   }

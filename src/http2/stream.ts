@@ -58,7 +58,7 @@ export class Http2Stream implements SendingStream {
   /** True once the peer has finished sending. */
   isHalfClosed = false;
   closed = false;
-  /** The monotonic time at which the peer last accepted another 16 KiB, or 0 if it hasn't yet. */
+  /** The monotonic time at which the peer last made progress by accepting `movedBytes` of data, or 0 if it hasn't yet. */
   movedMs = 0;
   receiver: StreamReceiver = nobody;
   readonly #host: StreamHost;

@@ -25,14 +25,15 @@ type Ask = (query: Query, done: (shown: Shown) => void) => void;
 interface Round {
   readonly round: number;
   readonly leader: Leader | undefined;
-  /** True if a majority is known to have promised the ballot to that leader. */
+  /** True if a majority of the acceptors is known to have promised this ballot to `leader`. */
   readonly isWon?: boolean;
 }
 
 const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
 /**
- * How long an election continues after the first rejection. The remaining acceptors may include a hung leader that never responds.
+ * How long to wait for more votes after the first rejection. The wait is short because one of the remaining acceptors may be a hung
+ * leader that never responds.
  */
 const afterRejectionMs = 50;
 /** After a tie, the losing node waits this long so that the other node can win the next ballot. */
@@ -52,7 +53,7 @@ export class Candidacy {
     this.#place = place;
   }
 
-  /** The highest known ballot, with its leader if that is another reachable node. */
+  /** The highest known ballot and its leader. The leader is omitted if it is this node or is unreachable. */
   get knownLeader(): KnownLeader {
     const { owners, self, client, promises } = this.#parts;
     const own = promises.get(this.#place);
@@ -67,7 +68,7 @@ export class Candidacy {
     };
   }
 
-  /** True while this node stays out of elections. */
+  /** True while this node is backing off and must not start an election. */
   get isResting(): boolean {
     return this.#parts.clock.monotonicMs() < this.#restsUntilMs;
   }

@@ -23,7 +23,7 @@ export interface KeyCollectionDependencies {
 }
 
 const collectMsMax = 5_000;
-/** To collect a term's own tombstones, the leader must start a new ballot. It does so only once the term is this old. */
+/** The minimum age of a term before the leader starts a new ballot in order to collect the tombstones written in that term. */
 const roundMsMin = 3_600_000;
 
 export class KeyCollection {
@@ -54,7 +54,7 @@ export class KeyCollection {
       // During a membership change, nodes other than the replicas may hold the key.
       if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
-      // Take a new ballot only for a tombstone, not for a live value with a TTL.
+      // Only a tombstone justifies starting a new ballot. A live value with a TTL doesn't.
       isOfThisRound = !isLater && deletion.value === undefined;
       return isLater;
     };

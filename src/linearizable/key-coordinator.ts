@@ -81,7 +81,9 @@ export class KeyCoordinator implements KeyOperations {
   /** When each node last responded to a `leadKey` call. */
   readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
-  /** Aborted when the next cluster map arrives. All waiting requests share this controller, so a late map can't cause a leak. */
+  /**
+   * Aborted when the next cluster map arrives. Waiting requests share one controller, so nothing piles up if the map is delayed.
+   */
   #mapArrival: AbortController | undefined;
 
   constructor(dependencies: KeyCoordinatorDependencies) {
@@ -120,7 +122,8 @@ export class KeyCoordinator implements KeyOperations {
   }
 
   /**
-   * Asks the leader to rewrite a key that is missing or corrupt on an acceptor. If this fails, a later check finds the key again.
+   * Asks the leader to rewrite a key that is missing or corrupt on an acceptor. If this fails, a later check detects the problem
+   * again.
    */
   async tend(
     recordKey: Uint8Array,
@@ -306,8 +309,8 @@ export class KeyCoordinator implements KeyOperations {
       this.#silences.add(passed, sentMs + silentMsMax);
       const responded = (outcome: CallOutcome): void => {
         const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
-        // Keep tracking a call in `#silences` if it timed out after only a short wait. Otherwise a node whose calls all have short
-        // timeouts would never detect a dead leader.
+        // If the call timed out on a short deadline, leave it in `#silences` so that its timer still fires. Otherwise, a node that
+        // makes only short-deadline calls would never detect a dead leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());

@@ -47,7 +47,7 @@ export class KeyMaintenance {
     this.#deps = dependencies;
   }
 
-  /** Handles a corrupt record in the local store, which may be in any bucket. */
+  /** Handles a corrupt record in the local store. Records in non-linearizable buckets are ignored. */
   foundCorrupt(recordKey: Uint8Array): void {
     const bucket = this.#deps.layout.bucketOf(recordKey);
     if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, bucket.replication);
@@ -55,8 +55,8 @@ export class KeyMaintenance {
 
   /**
    * Schedules the repair of a corrupt record. `corruption` is set if this node is the leader and an acceptor reported the record.
-   * Repeated reports within a second of a repair are ignored. The repair itself reads the key and detects the corruption again, so
-   * it would otherwise loop whenever too few acceptors have a readable record.
+   * Repeated reports within a second of a repair are ignored. This prevents a loop when too few acceptors have a readable record,
+   * because each repair reads the key and so reports the corruption again.
    */
   damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));

@@ -32,7 +32,7 @@ export interface KeyOperation {
 }
 
 export interface KeyReport {
-  /** The number of acceptors known to hold the state. */
+  /** The number of acceptors known to have stored the key's record. */
   readonly acked: number;
   readonly coordinator: NodeId;
   readonly layoutVersion: number;

@@ -66,7 +66,8 @@ export class LeaderRoutes {
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
       return { node: leader, replaces: 0, relay: false };
-    // Relay through the node that reported the leader. Otherwise, nodes that reach different replicas would keep forcing elections.
+    // If the leader is unreachable, relay through the node that reported it. Otherwise, during a partial network partition, nodes
+    // that can reach different replicas would keep forcing elections.
     if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
     const replicas = replicasOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
@@ -86,8 +87,8 @@ export class LeaderRoutes {
     if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
     else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
-      // The report has an outdated ballot. If the known leader itself sent it, that node has stopped being a replica of the
-      // partition.
+      // Ignore a report with an outdated ballot, unless it comes from the known leader. In that case, the leader is no longer a
+      // replica of the partition, so forget it.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
@@ -105,8 +106,8 @@ export class LeaderRoutes {
   /** Records that a node did not respond or did not execute the operation. */
   failed(place: KeyPartition, { node, relay, relayedRound }: LeaderRoute): void {
     const known = this.#known.get(place);
-    // A relayed call may fail long after a new leader took over. Keep the new leader, because forgetting it would cause an
-    // election.
+    // Forget the leader only if the failed call was meant for it. A relayed call may fail long after a new leader took over, and
+    // forgetting the new leader would cause an election.
     if (known !== undefined && (relay ? known.round === relayedRound : known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;

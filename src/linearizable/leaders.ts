@@ -51,7 +51,7 @@ export class Leaders implements BackgroundService {
   of(place: KeyPartition): PartitionLead {
     let lead = this.#partitions.get(place);
     if (lead === undefined) {
-      // Copy the fields, because `place` may be a whole key.
+      // Copy only these two fields, because `place` may be a larger object that also holds a record key.
       lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
       this.#partitions.set(place, lead);
       this.#cleanupTimer ??= this.#deps.env.timers.every(cleanupMs, () => {

@@ -79,7 +79,7 @@ export class OwnerClient {
     try {
       queued = query.kind === 'promise' ? records.promise(key, query) : records.response(key, query);
     } catch (error) {
-      // If the disk has failed, the store's own listeners stop the node.
+      // A disk failure needs no handling here, because the store's failure listeners shut down the node.
       if (!(error instanceof EngineError)) throw error;
       done(lost);
       return;

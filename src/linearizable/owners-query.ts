@@ -121,7 +121,8 @@ export class OwnersQuery {
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;
       case 'wrong-layout':
-        // Don't retry a removal. Under a newer map, other nodes may hold the key, and could resurrect it without the tombstone.
+        // Don't retry a tombstone removal. Under the newer map, other nodes may hold the key and could resurrect it once the
+        // tombstone is gone.
         if (needs === 'remove') break;
         this.#askAgain(store, node, placedBy);
         return;
@@ -172,7 +173,7 @@ export class OwnersQuery {
   }
 }
 
-/** Decodes a response. Returns `undefined` if the record is corrupt. The sender verified it, so it was corrupted in transit. */
+/** Decodes a response. Returns `undefined` if the record was corrupted in transit (the sender verifies it before sending). */
 export function shownState(owner: number, { stamp, floor, record }: DoneResponse): ShownState | undefined {
   try {
     return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };

@@ -28,7 +28,7 @@ export type LeadEnd =
   | 'used-up'
   /** Leadership was handed back to the partition's first replica. */
   | 'handed-back'
-  /** Collecting this ballot's tombstones requires a higher ballot. */
+  /** The leader needs a higher ballot in order to collect the tombstones that it wrote in this term. */
   | 'renewed'
   /** The local store failed a write or is too far behind. */
   | 'own-disk';
@@ -58,7 +58,7 @@ export interface RequestProgress {
 
 /** A leader steps down if it can't reach a majority for this long, and then stays out of elections for the same period. */
 export const majorityMsMax = 1_000;
-/** A node doesn't lead while more bytes than this are queued for its disk. Followers use the same limit (`PeerServerOptions`). */
+/** The maximum disk backlog at which a node may still lead. Followers use the same limit (`PeerServerOptions`). */
 const queuedBytesMax = 64 * 2 ** 20;
 const drainPollMs = 2;
 const contendedUsers = 16;
@@ -113,7 +113,10 @@ export class PartitionLead {
     return lead === undefined || lead.isUsedUp || this.#isBehind ? undefined : lead;
   }
 
-  /** Returns this node's term, running an election if needed, or else the known leader. See `LeaderRoute` for `replaces`. */
+  /**
+   * Returns this node's term, running an election if needed. If this node doesn't lead, returns the known leader instead. See
+   * `LeaderRoute` for `replaces`.
+   */
   async ready(replaces: number): Promise<Leadership | KnownLeader> {
     await this.#ending?.promise;
     const { present } = this;
@@ -130,8 +133,8 @@ export class PartitionLead {
   }
 
   /**
-   * True if the local disk is far behind and the other acceptors can commit without it. Nothing slows clients down in that case, so
-   * writes to the local disk would pile up in memory if this node kept leading.
+   * True if the local disk is far behind and the other acceptors can commit without this node. Clients get no backpressure in that
+   * case, so writes to the local disk would pile up in memory if this node kept leading.
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
@@ -288,7 +291,7 @@ export class PartitionLead {
         },
         onCorrupt: (corruption) => onCorrupt(key, corruption),
         onOwnFailure: () => {
-          // The local store no longer holds the term's newest state, so later requests would build on a stale record.
+          // Step down after a failed local write, because later requests would build on the stale local record.
           if (needs === 'write' && lead !== undefined && this.#lead === lead) this.#resign('own-disk');
         },
       },

@@ -32,7 +32,7 @@ export class StoreCatchUp {
     this.#deps = dependencies;
   }
 
-  /** Records a complete anti-entropy exchange with a peer that started and finished under this map. */
+  /** Records a completed anti-entropy exchange with a peer. The whole exchange must have run under map version `mapNumber`. */
   compared(peer: NodeId, replication: number, mapNumber: number): void {
     if (mapNumber !== this.#mapNumber) this.#equal.clear();
     this.#mapNumber = mapNumber;

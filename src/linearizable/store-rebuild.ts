@@ -25,7 +25,7 @@ export interface StoreRebuildDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
   /** Returns true if all partitions were copied. A newer map ends the copy early. */
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
-  /** Resolved lazily, because anti-entropy depends on this service and is therefore created after it. */
+  /** Returns the anti-entropy services. This is a function because they depend on this service and are created after it. */
   readonly comparing: () => {
     readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
     readonly antiEntropy: { compareSoon(node: NodeId): void };

@@ -55,7 +55,7 @@ export class VotingOwners {
     return this.#layout.ownersOf(stableOwnerClass(replication), partition).coordinatingReplicas;
   }
 
-  /** Returns `undefined` if the store is lost. */
+  /** Returns the node that hosts a store, or `undefined` if the store has been lost. */
   nodeOf(store: number): NodeId | undefined {
     this.#follow();
     return this.#nodes.get(store);

@@ -187,7 +187,7 @@ function responseOf(reply: ScannedPartition, request: PagesRequest): PagesRespon
   return isRight ? { kind: 'pages', pages: pages.map(pageOf) } : failed('lost');
 }
 
-/** Returns true if all keys are sorted and in range, so that the scan can continue after them. */
+/** Validates a page. Its keys must be sorted and within the requested range, or the scan couldn't safely resume after them. */
 function isPageOf({ records, through }: ScannedPartition, { range }: Pick<PagesRequest, 'range'>): boolean {
   const keys = records.map(({ key }) => key);
   if (range === undefined) return keys.length === 0 && through.length === 0;

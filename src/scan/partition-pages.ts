@@ -58,7 +58,7 @@ export interface PageClient {
   read(request: PageRequest, placedBy: number): Promise<PageResponse>;
 }
 
-/** The pages of the first few requested partitions. A successful response has at least one page. */
+/** One page per requested partition, in order. A successful response may omit trailing partitions, but has at least one page. */
 export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
 
 export interface PagesClient {
@@ -95,7 +95,7 @@ export function storedTreeHash(
   ownerClass: OwnerClass,
   partition: PartitionId,
 ): string | undefined {
-  // The trees include writes that are still queued for the disk.
+  // The trees include writes that are still queued for the disk, so the hash is unusable while any write is pending.
   for (const _ of replica.changesIn(partition)) return undefined;
   const hash = trees.treesOf(partition)?.[trees.ownerClasses.indexOf(ownerClass)]?.hash;
   return hash && `${hash.high}.${hash.low}`;

@@ -45,7 +45,10 @@ export interface ScannedContent<Read> {
   readonly ownersOf: (partition: PartitionId) => ScannedOwners;
   readonly records: boolean;
   readonly withDeleted: boolean;
-  /** Reads a key whose replicas differ, at the scan's consistency level. `undefined` skips the key, and an error ends the scan. */
+  /**
+   * Reads a key on which the replicas disagree, at the scan's consistency level. If the result is `undefined`, the scan skips the
+   * key. An error ends the scan.
+   */
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
   readonly recordsMax: number;
   /** True to return only one key from each key group. */
@@ -66,7 +69,7 @@ export interface ScannedPart<Read> {
   readonly bytes: number;
 }
 
-/** The maximum number of attempts to read a part when replicas fail. */
+/** The maximum number of attempts to read one part (a batch of keys) of the partition when replicas fail. */
 const attemptsMax = 8;
 const pauseMs = 100;
 /** How long to wait for a new cluster map. A new map normally reaches all nodes in less time than this. */
@@ -128,7 +131,7 @@ export class PartitionScan<Read> {
         : [...up.filter((node) => !hasFailed(node)), ...up.filter((node) => hasFailed(node))];
     const chosen = nearestReplicas(groups, ordered);
     if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
-    // If there are no groups, the partition currently has no replicas.
+    // An empty `groups` means that the partition currently has no replicas.
     const nobody = { kind: 'not-enough-replicas', required: 1, alive: 0 } as const;
     throw tooFewUp(groups, (node) => up.includes(node)) ?? new OperationError(nobody);
   }
@@ -225,8 +228,8 @@ export class PartitionScan<Read> {
   }
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
-    // Either this node or the peer may have the newer map. The wait has a timeout, because the peer may have reverted to its old
-    // map.
+    // Wait for the next map, but with a timeout. It may never arrive, because this node may already have the newer map or the peer
+    // may have reverted to its old one.
     await Promise.race([
       this.#deps.layout.reached(layoutVersion + 1),
       sleep(this.#deps.env.timers, newMapMs),

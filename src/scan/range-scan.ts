@@ -44,7 +44,7 @@ const aheadMax = 128;
 /** If a partition has at most this many keys, the number of partitions to read ahead doubles. */
 const fewKeys = 128;
 
-/** The page size for listing key groups. One page can span many small groups, without reading far into a large one. */
+/** The page size for listing key groups. It is big enough to span many small groups, but limits wasted reads in a large group. */
 const groupRecordsMax = 128;
 
 /** The limit on buffered read-ahead, which stays in memory even if the client stops reading. A single part may exceed the limit. */
@@ -113,7 +113,7 @@ export async function* scanRange<Read>(
   const content = { ...options, recordsMax };
   const ahead: Reading<Read>[] = [];
   const held: HeldBytes = { bytes: 0 };
-  /** The count and total size of the first parts returned so far, used to estimate the size of the next ones. */
+  /** The count and total size of each scanned partition's first part, used to estimate how much to read ahead. */
   const seen = { parts: 0, bytes: 0 };
   let width = aheadMin;
   let following: number = from.partition;

@@ -109,7 +109,7 @@ export class ChangeFeed implements BackgroundService {
   #writtenTo: number | undefined;
   #askedAtMs = 0;
   #timer: Timer | undefined;
-  /** Callbacks that wake the waiting readers even though no key has changed. */
+  /** Callbacks that wake the waiting readers for reasons other than a key change, such as a new cluster map. */
   readonly #sleepers = new Set<() => void>();
   #isStopped = false;
 
@@ -203,7 +203,9 @@ export class ChangeFeed implements BackgroundService {
     return this.#compared.get(ownerClass)?.knownUntil(others, position) ?? 0;
   }
 
-  /** Handles a new cluster map. Waiting readers must retry, and earlier exchanges may no longer cover the right replicas. */
+  /**
+   * Handles a new cluster map. Wakes the waiting readers and discards anti-entropy results, because the replicas may have changed.
+   */
   layoutChanged(): void {
     this.#compared.clear();
     this.#wakeAll();
@@ -262,7 +264,7 @@ export class ChangeFeed implements BackgroundService {
     const entries: RangeEntry[] = [];
     let bytes = 0;
     for (const place of places.values()) {
-      // The next batch has the remaining keys, and may repeat some of these.
+      // The batch is full. The next batch will contain the remaining keys, and may repeat some keys from this one.
       if (bytes >= pieceBytes) return { position: place.position - 1, end, entries };
       const record = shown(place.recordKey);
       if (record === 'forgotten') return undefined;
@@ -317,7 +319,7 @@ export class ChangeFeed implements BackgroundService {
       () => {
         if (log === this.#log) this.#writtenTo = Math.max(this.#writtenTo ?? 0, end);
       },
-      // If the disk has failed, the store's own listeners stop the node.
+      // A disk failure needs no handling here, because the store's failure listeners shut down the node.
       () => undefined,
     );
   }

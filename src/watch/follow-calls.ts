@@ -34,7 +34,7 @@ export interface FollowCallsDependencies {
 }
 
 const waitMsMax = 10_000;
-/** The time allowed for a response, on top of the wait for a change. */
+/** The time allowed for a response, in addition to the long-poll timeout. */
 const responseMs = 5_000;
 
 const nothing = new Uint8Array(0);
@@ -127,7 +127,7 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
 }
 
 interface ListPosition {
-  /** The listing resumes at the first partition with at least this number. */
+  /** The listing resumes at the first partition whose number is greater than or equal to this one. */
   readonly partition: number;
   /** The last record key sent from this partition, or empty. */
   readonly after: Uint8Array;

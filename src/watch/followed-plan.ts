@@ -18,7 +18,10 @@ export interface FollowedPlan {
   readonly sum: number;
   /** The map version. */
   readonly version: number;
-  /** For each other replica, lists the followed replicas that share a partition with it, as indexes into `list`. */
+  /**
+   * Maps a node to the other followed replicas that share a partition with that node. The replicas are given as indexes into
+   * `list`.
+   */
   readonly sharing: ReadonlyMap<NodeId, readonly number[]>;
 }
 
@@ -97,7 +100,9 @@ export class FollowedPlans {
     return now?.places.every((place, at) => place === plan.places[at]) === true ? now : undefined;
   }
 
-  /** Returns true if the bucket was deleted after this map version. Dropping its keys isn't logged, so the watch has a gap. */
+  /**
+   * Returns true if the bucket was deleted after this map version. That causes a gap, because a bucket's deletion isn't in the log.
+   */
   #wasDeletedAfter(mapNumber: number): boolean {
     return this.#deps.layout.deletedBy(this.bucket) > mapNumber;
   }

@@ -146,7 +146,7 @@ export class SettledChanges {
       const equal = await this.#compare(node, ownerClass, undefined);
       // Merkle trees include queued writes, but clients see only what is on the disk.
       if (equal !== undefined) await flush();
-      // A new map may assign different partitions, and a new log has different positions.
+      // Discard the result if the map or the log was replaced, because the partitions or log positions may no longer apply.
       if (layout.version !== version || feed.begin() !== log) return;
       if (equal === undefined || !this.#isEnough(ownerClass, node, equal)) continue;
       const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;

@@ -52,14 +52,14 @@ const lookMs = 1_000;
 const keepEveryMs = 60_000;
 /** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
 const waitMs = 5_000;
-/** The long-poll timeout for the second request to a replica. Later timeouts grow until they reach `waitMs`. */
+/** The first nonzero long-poll timeout. The initial request returns immediately, and later timeouts grow up to `waitMs`. */
 const waitMsFirst = 250;
 /** A replica that is unreachable for this long is replaced. */
 const unreachableMsMax = 1_000;
 const retryMs = 50;
 /**
- * While existing keys are being listed, the listing pauses to send changes once this many are pending. This is well below the
- * capacity of the smallest log, which holds 1,000 changes even with keys of the maximum length.
+ * The number of pending changes at which the listing of existing keys pauses to send those changes. This is well below the capacity
+ * of the smallest log, which holds 1,000 changes even with keys of the maximum length.
  */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
@@ -78,7 +78,7 @@ export class WatchRound {
   #hasBegun = false;
   /** True once the client has been notified that all replicas are synced. */
   #isSynced: boolean;
-  /** Sends one message at a time. */
+  /** Ensures that only one message is sent at a time. */
   readonly #sending = new Semaphore(1);
   #telling: Promise<void> = Promise.resolve();
   #waiting = 0;
@@ -258,7 +258,7 @@ export class WatchRound {
         const { value } = response;
         if (value.lost) this.end({ lost: { node, log, position } });
         else if (this.#isOver) return undefined;
-        // Under a new map the replicas share different partitions, so the response's failover positions don't apply.
+        // Drop the response's failover positions if the map has changed, because the replicas may now share different partitions.
         else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
       } else if (response.kind === 'unable') this.end({ unable: node });
       else {

@@ -24,7 +24,7 @@ export async function runWatch(
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
-  /** For each node, the latest position that its log is known to no longer cover. */
+  /** For each node, the latest position that the node has reported as no longer available in its log. */
   const lost = new Map<NodeId, LogPlace>();
   const canFollow = (node: NodeId): boolean => dependencies.isUp(node) && !unable.has(node);
   const canResume = (place: LogPlace): boolean => {

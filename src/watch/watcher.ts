@@ -48,6 +48,6 @@ export interface WatchRequest {
   readonly keys: WatchedKeys;
   /** True to send all existing keys at the start and after each gap. */
   readonly isCurrentWanted: boolean;
-  /** Undefined to start from the current position. */
+  /** The point to resume from, or `undefined` to start a new watch. */
   readonly resume: ResumePoint | undefined;
 }

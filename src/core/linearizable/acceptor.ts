@@ -19,14 +19,14 @@ export type OwnerCall =
   /** Reads the acceptor's record. `round` is the leader's ballot, or 0 for a leaderless read. */
   | { readonly kind: 'read'; readonly round: number }
   /**
-   * A write from the leader. `stamp` is a version number from the leader's ballot. If the write replaces a corrupt record, `mends`
-   * is that record's `damage` ID, and otherwise 0. The leader must have received that ID before it created the new record.
+   * A write from the leader. `stamp` is a version number from the leader's ballot. `mends` is the `damage` ID of the corrupt record
+   * that the write replaces, or 0 if there is none. The leader must have received that ID before it created the new record.
    */
   | { readonly kind: 'write'; readonly stamp: number; readonly mends: number }
   /**
-   * A copy of another acceptor's record. The acceptor treats it as a delayed write from the leader that wrote the record, and so
-   * rejects it after promising a higher ballot. Accepting a copy doesn't raise the promise, because that would block copies of
-   * other keys from lower ballots.
+   * A copy of another acceptor's record. The acceptor treats the copy as a delayed write from the leader that wrote the record, so
+   * it rejects the copy if it has promised a higher ballot. Accepting a copy doesn't raise the promise, because that would block
+   * copies of other keys that were written in lower ballots.
    *
    * A promise for a ballot up to `roundsFrom` doesn't block copies, because no leader can still use that ballot (see
    * `roundsFromOf`). Without this exception, the cluster could never replace lost replicas of a record.
@@ -94,6 +94,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
 /** Returns the lowest ballot that the acceptor accepts for this call. */
 function leastRound({ round }: PartitionPromise, held: HeldRecord, call: OwnerCall): number {
   if (call.kind === 'copy') return round > call.roundsFrom ? round : 0;
-  // A copied record may have a higher ballot than the promise. That proves that a newer leader exists, so reject lower ballots.
+  // A copied record may come from a higher ballot than the promised one. That proves that a newer leader exists, so use the
+  // record's ballot as the minimum.
   return held.kind === 'found' ? Math.max(round, roundOf(held.stamp)) : round;
 }

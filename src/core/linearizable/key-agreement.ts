@@ -13,7 +13,7 @@ import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owne
 export type OwnersCall =
   /** Reads the key from a quorum. */
   | { readonly kind: 'read' }
-  /** Confirms that a quorum of acceptors has not promised a higher ballot. */
+  /** Confirms with a quorum of acceptors that they have not promised a higher ballot than this leader's. */
   | { readonly kind: 'confirm' }
   /** Fetches the key's version number from every acceptor. */
   | { readonly kind: 'compare' }
@@ -28,7 +28,7 @@ export type OwnersCall =
   /** Sends nothing. Waits until a write of the key with at least this version number has finished. */
   | { readonly kind: 'wait'; readonly stamp: number };
 
-/** See `HeldRecord`. */
+/** Identifies a corrupt record by its acceptor (`owner`) and corruption ID (`damage`). See `HeldRecord`. */
 export interface ReportedCorruption {
   readonly owner: number;
   readonly damage: number;
@@ -132,12 +132,12 @@ export function* writeRecord(
 }
 
 /**
- * Commits a state before a client sees it, because a later leader might not find an uncommitted state. Returns `undefined` if the
- * outcome is unknown. Returns `written` if the key had to be rewritten. A successful rewrite also proves that this node was still
- * the leader at some point during this call.
+ * Ensures that a state is committed before a client sees it, because a later leader might not find an uncommitted state. Returns
+ * `undefined` if the outcome is unknown. Returns `written` if the key had to be rewritten. A successful rewrite also proves that
+ * this node was still the leader at some point during this call.
  *
- * The rewritten record gets a version number from the current ballot. If it kept its old number, it could still be superseded by a
- * record from a ballot between its original ballot and the current one.
+ * The rewritten record gets a version number from the current ballot. With its old number, it could still be superseded by a record
+ * that was written in an intermediate ballot.
  */
 export function* settle(
   lead: Leadership,

@@ -30,7 +30,7 @@ export type KeyContent =
 const plain = 0;
 const merged = 1;
 
-/** A vector clock that covers every past and future write of the single writer. */
+/** A vector clock that covers every past and future write by `linearizableWriter`, the only writer of these fields. */
 const clock: readonly Dot[] = [{ ...linearizableWriter, counter: counterMax }];
 
 export function encodeContent(content: KeyContent): Uint8Array {

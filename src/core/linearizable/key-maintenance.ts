@@ -13,17 +13,17 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
 /**
- * A tombstone can be collected only in a higher ballot than the one that wrote it. By then, acceptors reject any delayed write from
- * before the deletion, so the key can't reappear.
+ * A tombstone can be collected only in a later ballot than the one in which it was written. By then, acceptors reject any delayed
+ * write from before the deletion, so the key can't reappear.
  */
 export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
 }
 
 /**
- * Removes a tombstone once all acceptors hold it. If an acceptor lacks the tombstone, the leader rewrites it, and it is collected
- * in a later ballot. `mayCollect` checks that the tombstone is old enough and that no membership change is in progress. The check
- * is repeated just before the removal, because a membership change may have started by then.
+ * Removes a tombstone once all acceptors hold it. If an acceptor lacks the tombstone, the leader rewrites the tombstone and leaves
+ * the removal to a later ballot. `mayCollect` checks that the tombstone is old enough and that no membership change is in progress.
+ * The check is repeated just before the removal, because a membership change may have started by then.
  */
 export function* collectDeletion(
   lead: Leadership,
@@ -54,7 +54,7 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
   const shown = yield { kind: 'compare' };
   if (key.latest !== state) return true;
   if (shown?.every(({ stamp }) => stamp === state.stamp) === true) {
-    // The acceptors may have stored the record after the write timed out.
+    // Every acceptor has the record, so it is committed even if its write timed out.
     key.committed = Math.max(key.committed, state.stamp);
     return true;
   }
@@ -62,9 +62,9 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
 }
 
 /**
- * Rewrites the key unconditionally. This is needed when an acceptor has reported a corrupt record. It is also needed to get the key
- * to a newly added acceptor. The leader doesn't query that acceptor yet, and the acceptor may reject a copy of the record because
- * it has promised a higher ballot.
+ * Rewrites the key unconditionally. This is needed when an acceptor has reported a corrupt record. It is also needed to replicate
+ * the key to a newly added acceptor, which the leader doesn't query yet. Copying the record isn't enough, because the new acceptor
+ * rejects the copy if it has promised a higher ballot.
  */
 export function* rewriteRecord(
   lead: Leadership,

@@ -56,7 +56,7 @@ export type RequestDecision =
   | { readonly kind: 'replayed'; readonly revision: number }
   /** The request is a read, its condition is false, or its change can't be applied. */
   | { readonly kind: 'unchanged' }
-  /** The condition is false, but an earlier attempt may have succeeded. The record no longer lists request IDs that old. */
+  /** The condition is false, but an earlier attempt may have succeeded: its request ID could have been evicted from the record. */
   | { readonly kind: 'forgotten' }
   | { readonly kind: 'id-reused' };
 
@@ -114,9 +114,10 @@ function holds(condition: Condition, { stamp, revision, value }: LinearizableRec
       return value !== undefined;
     case 'revision':
       if (condition.hasValue === true && value === undefined) return false;
-      // Revision 0 requires that the key was never written. Such a key still qualifies after a restore raises the revision floor.
+      // A condition on revision 0 means "never written". Such a key must still match after a restore raises the revision floor.
       if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
-      // A key without a record has only the revision floor, which may differ between acceptors.
+      // A key without a record reports the revision floor, which may differ between acceptors. The condition therefore matches if
+      // its revision is at least the floor.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;
     case 'value':
       return value !== undefined && condition.passes(value);

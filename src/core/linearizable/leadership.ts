@@ -20,7 +20,7 @@ export interface LedKey {
   writing: LinearizableRecord | undefined;
   /** Requests that will be applied as one batch after the current write finishes. */
   waiting: readonly WaitingRequest[];
-  /** A reference count. */
+  /** The number of references acquired with `use` and not yet released. */
   users: number;
 }
 
@@ -29,7 +29,7 @@ export interface LeadershipOptions {
   readonly requestsMax: number;
 }
 
-/** The leader stops admitting requests when its ballot has this many version numbers left, so that running requests can finish. */
+/** The version numbers reserved for in-flight requests. The leader stops admitting new requests once only this many remain. */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];

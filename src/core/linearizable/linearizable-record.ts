@@ -59,7 +59,10 @@ export function contextOfRevision(revision: number): CausalContext {
   return { clock: clockOfRevision(revision), dots: [], writtenAt: 0 };
 }
 
-/** Returns -1 for a non-linearizable context, which must come from a deleted bucket with the same name. */
+/**
+ * Returns the revision in a context, or -1 if the context is not from a linearizable key. Such a context can only come from a
+ * deleted bucket that had the same name.
+ */
 export function revisionOfContext({ clock, dots }: CausalContext): number {
   const [first, ...others] = [...clock, ...dots];
   if (first === undefined) return 0;

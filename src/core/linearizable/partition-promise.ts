@@ -30,7 +30,7 @@ export function promiseRound(
   return round === before.round && isSameLeader(before.leader, leader) ? before : undefined;
 }
 
-/** Returns the promise after serving a call with this ballot. */
+/** Raises the promise to `round`, if that is higher. An acceptor does this when it serves a call from that ballot. */
 export function withRound(before: PartitionPromise, round: number): PartitionPromise {
   return round > before.round ? { ...before, round, leader: undefined } : before;
 }

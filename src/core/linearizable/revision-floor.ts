@@ -16,11 +16,12 @@ import { roundMax, roundOf, stampOf, stampsPerRound } from './stamp.ts';
 const originMicros = Date.UTC(2026, 0, 1) * 1_000;
 const microsPerBallot = 60_000_000;
 /**
- * The number of ballots to skip past a known revision's ballot, to allow for later elections if the clock-based bound is too low.
+ * A safety margin that is added to the ballot of the last known revision. It covers any elections held since that revision, in case
+ * the clock-based bound is too low.
  */
 const ballotMargin = 1_024;
 /**
- * The highest allowed bound. It leaves spare ballots for elections, even if a bad clock or request raises the bound to this limit.
+ * The cap on the ballot bound. It leaves spare ballots for elections, even if a wrong clock or a bad request maxes out the bound.
  */
 const boundMax = Math.floor(roundMax * 0.875);
 const clockBoundMax = Math.floor(roundMax * 0.75);
@@ -36,12 +37,16 @@ export function isRevisionFloor(revision: number): boolean {
 }
 
 /**
- * Returns a lower bound for new ballots. It exceeds the ballot of `revision` and any ballot that is likely to have been used since.
+ * Returns a lower bound for new ballots. The bound exceeds the ballot of `revision`, and any later ballot that is likely to have
+ * been used.
  */
 export function ballotBound(revision: number, nowMicros: number): number {
   const byClock = Math.min(clockBoundMax, Math.floor((nowMicros - originMicros) / microsPerBallot));
   return Math.min(boundMax, Math.max(byClock, roundOf(revision) + ballotMargin));
 }
 
-/** After a restore, new revisions are guaranteed to exceed old ones only up to this value. Higher ones can still be restored. */
+/**
+ * The highest restored revision that new revisions are guaranteed to exceed. Higher revisions can be restored, but without that
+ * guarantee.
+ */
 export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;

@@ -34,7 +34,7 @@ export interface TotalChange {
 }
 
 export type TotalRejection =
-  /** The client has no row. An earlier attempt may have been counted before the row was evicted. */
+  /** The client has no row in the table of totals. The row may have been evicted after an earlier attempt was counted. */
   | { readonly kind: 'writer-expired' }
   /** An earlier call with this sequence number had a different total. */
   | { readonly kind: 'other-total' };

@@ -23,7 +23,7 @@ export function* serveRequest(
   request: KeyRequest,
   clock: ExpiryClock,
 ): Asking<ServedRequest> {
-  // If the key has to be read from the acceptors anyway, their responses also confirm the ballot.
+  // If the key has to be read from the acceptors anyway, their responses also confirm that this node is still the leader.
   const isConfirmed = key.latest === undefined;
   if ((yield* latestState(lead, key)) === undefined) return notSent;
   if (request.joins === true) {
@@ -56,7 +56,7 @@ export function* serveRequest(
     case 'unchanged': {
       const how = yield* settle(lead, key, state);
       if (how === undefined) return notSent;
-      // A newer leader may have written the key since the request arrived.
+      // Confirm leadership before responding, because a newer leader may have written the key.
       if (!isConfirmed && how === 'held' && (yield { kind: 'confirm' }) === undefined) return notSent;
       return { kind: 'unchanged', state };
     }
@@ -67,8 +67,8 @@ export function* serveRequest(
 }
 
 /**
- * Replaces an expired value with a tombstone that has a new revision. The tombstone isn't replicated until a response depends on
- * it.
+ * Replaces an expired value with a tombstone that has a new revision. The tombstone is replicated lazily, before the first response
+ * that depends on it.
  */
 function deleteExpired(
   lead: Leadership,
@@ -134,7 +134,7 @@ function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRule
     latest = decision.record;
     made.set(waiting, latest);
   }
-  // Mark the requests as applied only at the end, so that none is marked if one of them throws.
+  // Mark the requests as applied only after the loop, so that an exception leaves all of them unmarked.
   for (const [waiting, its] of made) waiting.made = its;
   key.waiting = key.waiting.filter((waiting) => waiting.made === undefined);
   return latest;

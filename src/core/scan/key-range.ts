@@ -102,7 +102,7 @@ function nextRecordKey(recordKey: Uint8Array): Uint8Array {
   return next;
 }
 
-/** Returns the exclusive upper bound of a prefix. It always exists, because the byte after the bucket name is below 255. */
+/** Returns the exclusive upper bound of a prefix. The bound always exists, because the byte after the bucket name is never 0xff. */
 function prefixEnd(recordKey: Uint8Array): Uint8Array {
   let length = recordKey.length;
   while (recordKey[length - 1] === 0xff) length--;

@@ -12,7 +12,7 @@ export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
   if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;
-  // Ignore a tombstone's timestamp, because the local clock may be behind the clock of the node that wrote the tombstone.
+  // A tombstone is dead regardless of its timestamp, which may be in the future if the writer's clock is ahead of the local one.
   if (death.ttlMicros === 0 || death.deadSinceMicros <= nowMicros) return false;
   return hasLiveValue(decodeRecord(bytes), nowMicros);
 }

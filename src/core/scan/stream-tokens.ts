@@ -19,7 +19,7 @@ export interface TokenForm<Place> {
   readonly write: (place: Place, sink: ByteSink) => void;
   /** Throws MalformedError. */
   readonly read: (reader: ByteReader) => Place;
-  /** The position to use for a token in another format. If undefined, such tokens are rejected. */
+  /** The fallback position for a token whose format number doesn't match. If undefined, such tokens are rejected. */
   readonly otherwise?: Place;
 }
 
@@ -46,7 +46,7 @@ export class StreamTokens<Place> {
     this.#crc32 = crc32;
   }
 
-  /** Returns the scope for `encode` and `decode`. Requests can use each other's tokens exactly when their `target` is equal. */
+  /** Returns the scope for `encode` and `decode`. A token is valid only for requests with the same `target`. */
   scopeOf(target: Uint8Array): Uint8Array {
     const bound = new Uint8Array(this.#clusterId.length + 1 + target.length);
     bound.set(this.#clusterId);

@@ -24,7 +24,7 @@ export interface ComparedReplica {
   readonly place: Pick<LogPlace, 'log' | 'position'> | undefined;
 }
 
-/** The number of exchanges remembered per node, for readers that lag behind. */
+/** The number of exchanges to keep per node. Older exchanges are still useful to readers that lag behind. */
 const keptMax = 8;
 
 export class ComparedReplicas {

@@ -34,15 +34,15 @@ export function moveWatch(
   );
   if (plan === undefined) return undefined;
   const others = new Map(point.others.map((place) => [place.node, place]));
-  // Never fail over to a replica that the watch is leaving. Its position in `others` is valid only for the partitions that were
-  // followed on other replicas.
+  // Never fail over to a replica that the watch is leaving. That replica's position in `others` doesn't cover the partitions that
+  // the watch was reading from it.
   const isLeft = ({ node }: LogPlace): boolean => left.some((place) => place.node === node);
   const next = new Map<NodeId, FollowedPlace>();
   for (const place of point.places) if (!left.includes(place)) next.set(place.node, place);
   for (const [at, partition] of partitions.entries()) {
     if (!left.includes(point.places[plan[at] as number] as FollowedPlace)) continue;
     const replicas = replicasOf(partition);
-    // If one of the partition's replicas is already in the list, the first such replica must take over.
+    // If the watch already follows one of the partition's replicas, the first such replica in the list must take over.
     const taker = [...next.keys()].find((node) => replicas.includes(node));
     const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
@@ -67,7 +67,7 @@ function aheadOf(
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
   const told = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
-  // Omit replicas that the watch follows again, because they still hold everything that they sent.
+  // Omit replicas that are in the new list. A replica can't lack changes that it sent itself.
   return laterPlaces(before, told).filter(({ node }) => !next.has(node));
 }
 

@@ -26,7 +26,9 @@ export interface LogPlace {
 }
 
 export interface FollowedPlace extends LogPlace {
-  /** The end of the log when the most recent record was read. The records sent may reflect any change up to this position. */
+  /**
+   * The log's end position at the time of the last record read. Records sent to the client may reflect changes up to this position.
+   */
   readonly readTo: number;
 }
 

@@ -17,8 +17,8 @@ export interface ChangeWait {
 }
 
 /**
- * The readers that are waiting for a change. Each change needs only one map lookup to find the readers of a single key. However, it
- * must be checked against every range reader, so the number of range readers must stay small.
+ * The readers that are waiting for a change. Single-key readers are found with one map lookup. Range readers must all be checked on
+ * every change, so their number must stay small.
  */
 export class ChangeWaits {
   readonly #byKey = new Map<string, Set<ChangeWait>>();
