@@ -192,7 +192,8 @@ class PresentedCaller implements CallerRights {
   #identifyBy(table: AccessTable): IdentifiedCaller {
     const { clock, jwt } = this.#control.dependencies;
     const verified = (token: string): VerifiedToken | undefined => {
-      // Streams can't wait for verification, so verify in the background. A stream continues until its token is found invalid.
+      // A stream can't wait for its token to be verified, so verify it in the background. The stream stays open unless verification
+      // fails.
       void jwt?.verify(token);
       const found = jwt?.resultOf(token);
       // Keep using the last valid result until there is a new result, even if the verifier has evicted the token from its cache.

@@ -98,7 +98,10 @@ export class KeySet {
     return await this.#keys(header, token);
   };
 
-  /** Reloads the keys because a token names an unknown key. Returns undefined if a reload is too soon or the last one failed. */
+  /**
+   * Reloads the keys after a token names an unknown key. Returns undefined, without reloading, if the previous load failed or was
+   * too recent.
+   */
   readAgain(): Promise<void> | undefined {
     // Don't wait for a provider that may be hung, because the client needs the remaining time to try another node.
     if (this.isFailing) return undefined;

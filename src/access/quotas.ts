@@ -20,7 +20,7 @@ export class Quotas {
     this.#members = members;
   }
 
-  /** Returns how long the user must wait before its next operation. */
+  /** Returns how long `user`, an identity or a bucket, must wait before its next operation. */
   waitMs(user: string, { operations, bytes }: Quota, nowMs: number): number {
     let use = this.#uses.get(user);
     if (use === undefined) {

@@ -12,7 +12,9 @@ export type NodeId = string & { readonly [brand]: 'NodeId' };
  */
 export type ReplicaId = number & { readonly [brand]: 'ReplicaId' };
 
-/** The lower 43 bits of an ID identify the store. The upper 10 bits count the IDs that the store has used. */
+/**
+ * The lower 43 bits of a replica ID identify the store. The upper 10 bits are incremented each time the store runs out of epochs.
+ */
 const stores = 2 ** 43;
 const idsOfStore = 2 ** 10;
 const epochsOfId = 2 ** 32;
@@ -37,7 +39,7 @@ export function storeOf(replicaId: number): number {
   return replicaId % stores;
 }
 
-/** Returns the ID that a store uses after it runs out of epochs. The IDs wrap around after 1,024. */
+/** Returns the ID that a store uses after it runs out of epochs. The sequence wraps around after 1,024 IDs. */
 export function nextReplicaId(replicaId: number): ReplicaId {
   const next = replicaId + stores;
   return (next <= Number.MAX_SAFE_INTEGER ? next : storeOf(replicaId)) as ReplicaId;

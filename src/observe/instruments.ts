@@ -148,7 +148,7 @@ export class Reading extends Instrument {
   }
 }
 
-/** The base of a class whose fields are metrics. Declaring a field registers its metric. */
+/** The base class for a group of metrics. A subclass declares each metric as a field, which also registers the metric. */
 export abstract class MetricSet {
   readonly registry: Registry;
 

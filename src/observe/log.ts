@@ -44,7 +44,7 @@ export function createLogger(
   return pino(settings, { write: (line) => target.write(readable(JSON.parse(line, escapeStrings))) });
 }
 
-/** Fields and error messages can contain text from clients, and the log may go to a terminal. */
+/** Escapes control characters, because fields and error messages can contain client input and the log may go to a terminal. */
 function escapeStrings(_name: string, value: unknown): unknown {
   return typeof value === 'string' ? escapeControls(value) : value;
 }

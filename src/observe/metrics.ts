@@ -220,7 +220,7 @@ export class Metrics extends MetricSet {
     'bucket',
   );
 
-  /** Caches series by method, bucket and level, because a lookup by labels costs more than the update. */
+  /** Caches series by method, bucket and level, because looking up a series by its labels costs more than updating it. */
   readonly #requestSeries = new Map<string, Map<string, Map<string, RequestSeries>>>();
 
   /** `processMetrics` adds memory, CPU, garbage collection and event-loop metrics. Enable it at most once per process. */
@@ -257,7 +257,7 @@ export class Metrics extends MetricSet {
     if (reason !== '') this.#shedTotal.with(reason).add();
   }
 
-  /** The cache is bounded, because there are few methods, buckets and levels. */
+  /** The cache needs no eviction, because the number of methods, buckets and levels is small. */
   #seriesOf(method: string, bucket: string, level: string): RequestSeries {
     let buckets = this.#requestSeries.get(method);
     if (buckets === undefined) {

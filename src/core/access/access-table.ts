@@ -57,7 +57,8 @@ export class AccessTable {
   }
 
   /**
-   * Returns the identity that a certificate authenticates as. A node certificate matches only an identity that lists it by name.
+   * Returns the identity that a certificate authenticates as. A node's certificate authenticates as an identity only if that
+   * identity explicitly lists one of the certificate's names.
    */
   bearerOf({ commonName, names, bearer }: Caller): string | undefined {
     for (const name of [...names.uris, ...names.dns, commonName]) {

@@ -15,7 +15,7 @@ export interface PresentedCredentials {
 }
 
 export interface CallerRights {
-  /** Returns the reason to reject the caller before its request is read, if any. */
+  /** Returns a failure if the caller can be rejected without even reading its request. */
   objection(): Failure | undefined;
   /**
    * Returns the reason to deny the action, if any. A long-running call invokes this method repeatedly with the same `reported` set,

@@ -26,7 +26,7 @@ export type AccessChange =
 
 export type ChangedAccess =
   | { readonly kind: 'changed'; readonly policy: AccessPolicy }
-  /** `reason` says how to fix the problem. `cause` is `request` if the change would be invalid under every policy. */
+  /** `reason` says how to fix the problem. `cause` is `request` if the change is invalid regardless of the current policy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
 
 /** The maximum length of the policy's JSON. The policy is part of the cluster map, which every node receives and stores. */

@@ -49,7 +49,8 @@ export interface TokenChecks {
 const forEver = Number.POSITIVE_INFINITY;
 const tokenRetryMs = 1_000;
 /**
- * The retry delay when another node may be able to verify the token. It is short, because clients wait even if they switch nodes.
+ * The retry delay when another node may be able to verify the token. The delay is short, because a client waits this long even if
+ * it retries on a different node.
  */
 const otherNodeRetryMs = 50;
 

@@ -67,7 +67,7 @@ export function onAnything<Request>(bucketOf?: (request: Request) => string): Pe
   };
 }
 
-/** A missing key is checked against the bucket "default". Validation rejects the request later. */
+/** If the request has no key, permissions are checked against the bucket "default". Validation rejects the request later. */
 export function keyTarget(key: NamedKey | undefined): Target {
   // Prefix grants apply only to keys without a group.
   if (key?.group !== undefined && key.group.length > 0)
@@ -86,7 +86,10 @@ function bucketOrDefault(bucket: string): string {
   return bucket === '' ? 'default' : bucket;
 }
 
-/** Formats a permission for `kindred access role --allow`, such as `write:carts`. The text doesn't reveal which buckets exist. */
+/**
+ * Formats a permission in the syntax of `kindred access role --allow`, such as `write:carts`. The result is the same whether or not
+ * the bucket exists.
+ */
 export function permissionText(verb: Verb | 'any', target: Target): string {
   const bucket = target.kind === 'cluster' ? undefined : target.bucket;
   // Don't echo an invalid name, which can have any length.

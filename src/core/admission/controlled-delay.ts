@@ -16,7 +16,7 @@ export interface ControlledDelayOptions {
   readonly burstMs: number;
 }
 
-/** The cap on the time between two measurements. A longer gap usually means that the process was paused. */
+/** A gap between two measurements counts as at most this long. A longer gap usually means that the process was paused. */
 const betweenLooksMsMax = 25;
 /** A queue is shrinking if at most this fraction of it is left after `burstMs`. */
 const shorterShare = 7 / 8;

@@ -235,7 +235,7 @@ export function coordinatingActor(
   return mine;
 }
 
-/** The default limit on clock skew. A node doesn't adopt a peer's time that is further ahead of the local clock than this. */
+/** The default limit on clock skew. A node ignores a peer's time if it is more than this far ahead of the local clock. */
 export const aheadMicrosMax = 10_000_000;
 
 /**
@@ -271,7 +271,7 @@ export class HybridClock {
    * for the clock to adopt.
    */
   tick(after: number): number {
-    // If `after` is too far ahead, this write must still win, but the node's clock doesn't advance.
+    // If `after` is too far in the future, still return a later timestamp so that this write wins, but don't advance the clock.
     const own = Math.max(this.#wallMicros(), this.#last + 1);
     if (after < own) {
       this.#last = own;

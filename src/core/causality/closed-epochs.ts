@@ -95,7 +95,10 @@ function closedClock(clock: VectorClock, completeTo: CompleteTo): VectorClock {
   return closed ?? clock;
 }
 
-/** Returns the epoch up to which one replica's entries [first, end) can be compacted, or 0 if that would save nothing. */
+/**
+ * Returns the epoch up to which one replica's clock entries, at indexes [first, end), can be compacted. Returns 0 if compaction
+ * wouldn't shrink the clock.
+ */
 function closedTo(clock: VectorClock, first: number, end: number, completeTo: number): number {
   const oldest = clock[first] as Dot;
   if (completeTo === lastEpoch) return oldest.epoch === lastEpoch ? 0 : lastEpoch;

@@ -31,7 +31,10 @@ import {
 } from './record.ts';
 
 export interface UpdateIntent extends Update {
-  /** The changes that the client has seen. A removal affects only these. If undefined, it affects all changes that a quorum has. */
+  /**
+   * The changes that the client has seen. A removal affects only those changes. Without a context, a removal affects every change
+   * that a quorum read finds.
+   */
   readonly context: CausalContext | undefined;
   /** True if the request may have been sent before. */
   readonly isRetry: boolean;

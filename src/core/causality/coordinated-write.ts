@@ -62,7 +62,7 @@ export interface WriteIntent {
   readonly causality: Causality;
   readonly expiry: Expiry;
   readonly requestId: Uint8Array | undefined;
-  /** In last-write-wins buckets, gives the write a timestamp just after its context's, so that it loses to any newer write. */
+  /** In a last-write-wins bucket, backdates the write to just after the context's timestamp, so that any newer write wins. */
   readonly keepsLater?: boolean;
 }
 
@@ -80,7 +80,10 @@ export interface AppliedWrite {
   readonly dot: Dot;
   /** Covers this write and the versions that it superseded, but not siblings that the writer never read. */
   readonly context: CausalContext;
-  /** The results of this update and `UpdateIntent.others`, in order. An undefined entry must be applied separately. */
+  /**
+   * The results of this update and `UpdateIntent.others`, in order. An entry is undefined if that update couldn't be batched and
+   * must be applied separately.
+   */
   readonly made?: readonly (AppliedUpdate | undefined)[];
   /**
    * True if the write only removes data from a CRDT. Such a write is exempt from the record size limit, even if the metadata that
@@ -177,7 +180,7 @@ export function decideWrite(
   const isBehind =
     (seen !== told && rules.needsClosed === true) ||
     seen.dots.some((single) => !covers(known, single) && !covers(seen.clock, single));
-  // In last-write-wins buckets, contexts don't supersede anything.
+  // In a last-write-wins bucket, timestamps alone decide which version survives, so the replica doesn't need to catch up.
   if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
   if (causality.kind === 'context' && intent.expiry.kind === 'keep' && !clockReaches(known, seen)) {
     // The write inherits the expiry of a version that this replica may not have received yet.

@@ -1,5 +1,6 @@
 /**
- * A fast path for storing a copied record without decoding it, if the key doesn't exist locally. Nearly all copied records qualify.
+ * A fast path for records that are copied from another node. If the key doesn't exist locally, the record can nearly always be
+ * stored without being decoded.
  */
 
 import { ByteReader, type Crc32, MalformedError } from '../binary.ts';

@@ -277,7 +277,7 @@ const tokenFormat = 1;
 const closedTokenFormat = 2;
 const bindingLength = 8;
 
-/** Tokens aren't signed, so this limit keeps a forged token from exhausting a store's counters. No key is written 2^48 times. */
+/** Tokens aren't signed, so this limit keeps a forged token from exhausting a store's counters. Real counters never reach it. */
 const tokenCounterMax = 2 ** 48;
 
 /**

@@ -217,7 +217,10 @@ export interface CausalContext {
    * 5) would also cover (actor, 4).
    */
   readonly dots: readonly Dot[];
-  /** The latest timestamp among the versions seen. A last-write-wins write with this context is ordered after them. */
+  /**
+   * The latest timestamp of any version that the client has seen. In a last-write-wins bucket, a write that uses this context is
+   * ordered after all of those versions.
+   */
   readonly writtenAt: number;
 }
 

@@ -37,7 +37,10 @@ export interface RememberedAttempt {
   readonly clockHash: number;
   /** The CRC-32 and length of the encoded value, or -1 for a delete. A retry must match it. */
   readonly fingerprint: number;
-  /** The attempt's timestamp. A write that uses the context returned by a retry must be ordered after this timestamp. */
+  /**
+   * The attempt's timestamp. It is included in the context that a retry returns, so that the client's next write is ordered after
+   * this attempt.
+   */
   readonly writtenAt: number;
 }
 

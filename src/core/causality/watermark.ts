@@ -3,7 +3,10 @@
 export const watermarkEveryMs = 1_500;
 
 const aheadOfWallMicros = 5_000_000;
-/** How far the watermark stays ahead of the hybrid clock. When that clock leads the wall clock, it gains only 1 µs per write. */
+/**
+ * How far the watermark stays ahead of the hybrid clock. A small margin is enough: while the hybrid clock is ahead of the wall
+ * clock, each write advances it by only 1 µs.
+ */
 const aheadOfHybridMicros = 500_000;
 
 /**

@@ -13,7 +13,7 @@ import type { Arrangement, ClusterMap } from './cluster-map.ts';
 
 export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }
-  /** The bucket already has these settings. A new map would only delay a change in progress. */
+  /** The bucket already has these settings. No new map is proposed, because that would delay any membership change in progress. */
   | { readonly kind: 'unchanged' }
   | BucketRejection;
 

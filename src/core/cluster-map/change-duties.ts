@@ -13,7 +13,7 @@ export interface CopyPlan {
   isEpochFloorRaised: boolean;
 }
 
-/** `previous` is the plan from an earlier map of the same change. Partitions that were copied under it aren't copied again. */
+/** `previous` is the plan from an earlier map of the same change. Partitions that were already copied are skipped. */
 export function planCopy(
   self: NodeId,
   changed: readonly ChangedPartition[],

@@ -81,7 +81,7 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Planned
   const members = membersAfter(map, base.members, request);
   const next: Arrangement = { members, buckets: base.buckets };
   checkMembers(map, next);
-  // Declaring a member lost counts as a change, because the change in progress may be waiting for that member.
+  // A plan that only declares a member lost is not a no-op, because it may unblock the change in progress.
   const isOneLost = request.lost?.some((id) => change?.without?.includes(id) !== true) ?? false;
   if (isSame(members, base.members) && !isOneLost) throw new Rejected('the plan would not change anything');
   if (isSame(members, present.members) && hasSameCopies(next, present)) {

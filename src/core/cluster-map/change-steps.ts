@@ -76,7 +76,10 @@ export interface ChangeReports {
   readonly awayMs: (node: NodeId) => number;
 }
 
-/** Returns the next map of a change, or the reasons to wait. All reports must have been requested under `map`. */
+/**
+ * Returns the next map of a change, or the reasons why the change can't advance yet. The caller must have requested all the reports
+ * while `map` was its current map.
+ */
 export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports): NextStep {
   const { present, change } = map;
   assert(change !== undefined, 'a change must be in progress');
@@ -106,7 +109,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
     case 'tidy': {
       const staying = new Set(present.members.map(({ id }) => id));
       const leaving = other.members.filter(({ id }) => !staying.has(id));
-      // Declare the stores of departing members lost, because they receive no more writes.
+      // Departing members receive no more writes, so their stores will become stale. Mark those stores as lost.
       const lost = lostWith(
         map,
         leaving.flatMap(({ id }) => reports.get(id)?.store ?? []),

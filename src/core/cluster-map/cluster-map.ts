@@ -74,7 +74,7 @@ export interface ClusterMap {
   readonly partitions: number;
   /** The default replication factor. */
   readonly replication: number;
-  /** Identifies the configuration that all nodes shared at map 1. Nodes compare it during the handshake. */
+  /** Identifies the initial configuration from which every node derived map 1. Nodes compare this value during the handshake. */
   readonly origin: string;
   /** The arrangement that is currently in effect. */
   readonly present: Arrangement;

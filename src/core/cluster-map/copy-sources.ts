@@ -13,7 +13,10 @@ export interface CopyRequest {
   readonly counts: CopyCounts;
   /** Returns the replicas of a partition for each class of buckets that is being copied. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
-  /** True if the node has no keys yet, because it is joining or has lost its store. No quorum waits for such a node. */
+  /**
+   * True if the node has no keys yet, because it is joining or has lost its store. Such a node may copy faster, because no quorum
+   * depends on its responses.
+   */
   readonly isUrgent: boolean;
 }
 

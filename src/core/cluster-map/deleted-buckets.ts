@@ -10,7 +10,10 @@ import type { NodeId } from '../identity.ts';
 import { followedBy, type MapDraft, type MemberReport } from './change-steps.ts';
 import { type ClusterMap, membersOf } from './cluster-map.ts';
 
-/** Returns a map that releases bucket names, or `undefined` if none can be. All reports must have been requested under `map`. */
+/**
+ * Returns a map that releases the names of deleted buckets, or `undefined` if no name can be released yet. The caller must have
+ * requested all the reports while `map` was its current map.
+ */
 export function mapWithFreeNames(
   map: ClusterMap,
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'number' | 'droppedUpTo'>>,

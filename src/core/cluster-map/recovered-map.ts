@@ -18,7 +18,10 @@ import type { ClusterMap } from './cluster-map.ts';
 /** An upper bound on the number of maps between two recoveries. */
 const mapsMax = 1_000_000;
 
-/** Returns the map version to use for a recovery that starts from version `number`. Consecutive inputs give different results. */
+/**
+ * Returns the map version to use for a recovery that starts from version `number`. Recoveries that start from consecutive maps
+ * never get the same version.
+ */
 export function recoveredNumber(number: number): number {
   return (Math.floor(number / mapsMax) + (number % mapsMax) + 1) * mapsMax;
 }
@@ -47,9 +50,9 @@ export function recoveredMap(
 }
 
 /**
- * Detects a split cluster, in which each side has declared the other side lost. `own` is this node's map, and `other` is a map that
- * it received. After a split, each side continues independently, because adopting the other side's map would discard all of its own
- * data.
+ * Detects a split cluster, in which each side has declared the other side lost. `own` is this node's map, and `other` is a map
+ * received from a peer. After a split, the two sides continue independently, because a side that adopted the other's map would lose
+ * all its data.
  */
 export function isFromOtherSideOfSplit(
   other: Pick<ClusterMap, 'lost'>,

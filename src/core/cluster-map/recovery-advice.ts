@@ -12,7 +12,7 @@ import { electorateOf } from './paxos/voters.ts';
 /** Returns the replica ID of a member's current store, or `undefined` if the member is down. */
 type StoreOf = (node: NodeId) => number | undefined;
 
-/** Returns advice if too few voters have kept their stores to choose another cluster map. */
+/** Returns recovery advice if so many voters have lost their stores that the cluster can't agree on a new map. */
 export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string | undefined {
   const { voters, needed } = electorateOf(map);
   const replaced = voters.filter(
@@ -32,7 +32,8 @@ export function keyRecoveryAdvice(
     ({ node, store, isGivenUp }) =>
       replicas.includes(node) && isGivenUp !== true && (storeOf(node) ?? store) !== store,
   );
-  // If a key has only one replica, its new store gets the vote with the next map, as long as the cluster can still choose a map.
+  // If a key has only one replica, the next map lets that replica's new store vote. Recovery is then needed only if the cluster
+  // can't agree on a new map.
   if (replaced.length < Math.max(2, quorumOf(replicas.length)))
     return replaced.length > 0 ? clusterRecoveryAdvice(map, storeOf) : undefined;
   return adviceFor(map, replaced, 'this linearizable key is unavailable');

@@ -19,7 +19,7 @@ export interface SettledStore {
   readonly newest: number;
 }
 
-/** Returns true if no write of this actor can still be waiting, undelivered, in its store's hints. */
+/** Returns true if the actor's store is known to have no undelivered hints that contain the actor's writes. */
 export function isSettled(settled: readonly SettledStore[] | undefined, actor: Actor): boolean {
   const known = settled?.find(({ store }) => storeOf(store) === storeOf(actor.replica));
   return known !== undefined && epochPlace(known.store, actor) <= known.newest;

@@ -29,7 +29,10 @@ function copiesOfLinearizable({ present, change }: Buckets): readonly number[] {
   );
 }
 
-/** Returns true if the node has a replacement store that is waiting for its vote. If `store` is given, it must be that store. */
+/**
+ * Returns true if the node has a replacement store that isn't allowed to vote yet. If `store` is given, the replacement must also
+ * have that replica ID.
+ */
 export function isAwaitingVote(
   { voters }: Pick<ClusterMap, 'voters'>,
   node: NodeId,
@@ -74,7 +77,10 @@ export function votersOf(
   });
 }
 
-/** An upper bound on the number of ballots that a partition uses between two incidents in which most of its stores are lost. */
+/**
+ * How far the ballot floor rises when a partition loses most of its stores. This must exceed the number of ballots that a partition
+ * uses between two such losses.
+ */
 const ballotsSkipped = 2 ** 18;
 
 /**
@@ -119,7 +125,7 @@ export function votingGroups(
 ): OwnerGroups {
   const groups: (readonly number[])[] = [];
   for (const nodes of owners) {
-    // A member without a named store can't vote, but still counts toward the group's size.
+    // A member that has no voting store in the map can't vote, but still counts toward the group's size.
     groups.push(nodes.map((node) => voters.get(node)?.store ?? unnamed));
     if (nodes.some((node) => voters.get(node)?.next !== undefined))
       groups.push(nodes.map((node) => voters.get(node)?.next ?? voters.get(node)?.store ?? unnamed));

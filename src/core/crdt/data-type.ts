@@ -18,7 +18,7 @@ export interface Clocks {
   readonly b: VectorClock;
 }
 
-/** The write that makes a change. */
+/** Describes the write that a CRDT change is part of. */
 export interface Write {
   /** The write's dot. Before the write, the coordinating replica has already seen all the dots in the current state. */
   readonly dot: Dot;

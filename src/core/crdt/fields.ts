@@ -100,7 +100,7 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return mergeSorted(fields, [target], compareFields, (field, added) => {
     if (added === undefined) return field;
     const before = field ?? added;
-    // If another replica removed this counter, the merge left the counter's rows unchanged, so clear the rows here.
+    // Merging in another replica's removal of a counter doesn't clear the counter's rows, so clear them before applying the change.
     const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
     return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   });

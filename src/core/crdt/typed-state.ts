@@ -77,7 +77,7 @@ export function mergeStates(
   if (a !== undefined && b !== undefined) {
     if (hasEndedBefore(a, b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
     if (hasEndedBefore(b, a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
-    // Usually `b` descends from `a` and contains all of it.
+    // Fast path: usually `b` descends from `a`, so the result is just `b`.
     if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
   }
   const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
@@ -97,8 +97,8 @@ export function updateState(
   const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
   const before = state ?? emptyState;
   const lives = isLiveState(before, nowMicros);
-  // An update to an expired value starts from an empty state. A touch (an update without changes) keeps the fields instead, because
-  // it has just read the value as live and has promised the client to keep it.
+  // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: its caller has
+  // just read the value before it expired, so the touch must preserve the fields.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
@@ -136,7 +136,7 @@ export interface StateDeath {
   readonly ttlMicros: number;
 }
 
-/** Returns `undefined` if the state never expires. */
+/** Returns `undefined` if the state hasn't been deleted and has no expiry. */
 export function deathOfState(state: TypedState): StateDeath | undefined {
   return deathOfHead({ ...state, lives: state.fields.some(exists) });
 }
@@ -231,7 +231,10 @@ function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   return (b.expiresAt ?? never) > (a.expiresAt ?? never) ? b : a;
 }
 
-/** Adds an update, which normally has the latest timestamp. It may not if a client has forged a context with a far-future time. */
+/**
+ * Inserts an update in timestamp order. The new update normally goes last, unless a client has forged a context with a timestamp
+ * far in the future.
+ */
 function withLatest(updates: readonly KnownUpdate[], known: KnownUpdate): readonly KnownUpdate[] {
   const last = updates.at(-1);
   return last === undefined || last.writtenAt < known.writtenAt

@@ -34,7 +34,7 @@ export type ImportDecision =
 
 const nothing: VersionedRecord = { clock: emptyClock, versions: [] };
 
-/** `held` is the merged record of a quorum of replicas. */
+/** `held` is the key's current record, as read from a quorum of replicas. */
 export function mergeImported(
   held: VersionedRecord | undefined,
   imported: VersionedRecord,

@@ -151,7 +151,7 @@ class Assignment {
 
   /** Brings every node's load within its bound. */
   passSurplusOn(): void {
-    // A single exchange resolves nearly all surplus, so try that first.
+    // Most excess partitions can move directly to a node with room, so try that before searching for chains.
     for (let slot = 0; slot < this.homes.length; slot++) {
       const source = this.homes[slot] as number;
       if (!this.#hasSurplus(source)) continue;

@@ -8,8 +8,8 @@ interface RecordKeyRange {
 }
 
 /**
- * Returns the sorted key ranges of the wanted buckets, beginning at `start`. Adjacent buckets share a range, because each range
- * costs a seek.
+ * Returns the sorted key ranges of the buckets that satisfy `isWanted`, beginning at `start`. The ranges of adjacent buckets are
+ * merged, because each range costs a seek.
  */
 export function keyRanges(
   buckets: Iterable<string>,

@@ -31,7 +31,7 @@ export interface Layout {
 }
 
 export interface LayoutProblem {
-  /** For example, `members[2].weight` or `replication`. */
+  /** The path of the invalid field, such as `members[2].weight` or `replication`. */
   readonly field: string;
   /** A sentence that names the conflicting fields and their values. */
   readonly text: string;

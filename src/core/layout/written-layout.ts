@@ -21,7 +21,7 @@ export interface Ownership {
 }
 
 export type LayoutDecision =
-  /** `remember` is the text to store for the next start. */
+  /** `remember` is the serialized layout, which the node persists and checks at its next startup. */
   | { readonly kind: 'serve'; readonly remember: string }
   | {
       readonly kind: 'refuse';
@@ -29,7 +29,7 @@ export type LayoutDecision =
       readonly changes: readonly string[];
       /** The number of partitions whose replicas would change. */
       readonly partitions: number;
-      /** The text to store if the change turns out to be harmless because no node has data. */
+      /** The serialized layout. The node persists it if no node turns out to have data, which makes the change harmless. */
       readonly remember: string;
       /** The members that are in both the old and the new layout, and so may have data. */
       readonly remaining: readonly NodeId[];

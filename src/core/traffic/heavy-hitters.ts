@@ -32,7 +32,10 @@ export class HeavyHitters {
     this.#counts.set(name, { count: error + 1, error });
   }
 
-  /** Evicts the rarest name and returns its count. Scans all names only after the previous scan's candidates are used up. */
+  /**
+   * Evicts the least frequent name and returns its count. A full scan is needed only when no candidates are left from the previous
+   * scan.
+   */
   #takeRarest(): number {
     for (;;) {
       const name = this.#rarest.pop();

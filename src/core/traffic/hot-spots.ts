@@ -51,8 +51,8 @@ export class HotSpots {
   }
 
   /**
-   * Returns true if this operation should be sampled. The stride varies from 1 to 31 so that it can't align with a client's
-   * pattern.
+   * Returns true if this operation should be sampled. The sampling interval varies from 1 to 31 operations, so that a periodic
+   * workload can't bias the sample.
    */
   isNext(): boolean {
     if (--this.#left > 0) return false;

@@ -24,7 +24,10 @@ export function votesOn(number: number, votes: readonly AcceptorState[]): Accept
   return votes.find((state) => state.number === number) ?? { number, promised: 0, accepted: undefined };
 }
 
-/** Adds `state` to the votes, or replaces the vote on its version. Discards votes on versions up to `present`, the current one. */
+/**
+ * Adds `state` to the votes, replacing any earlier vote for the same map version. Discards the votes for versions up to and
+ * including `present`, the current map version.
+ */
 export function withVote(
   votes: readonly AcceptorState[],
   state: AcceptorState,

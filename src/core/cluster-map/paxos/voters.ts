@@ -30,7 +30,8 @@ export function electorateOf(
 ): Electorate {
   const { deciders: voterIds } = present;
   const members = membersOf(present);
-  // In a single-member cluster, any store may vote. Otherwise, after a disk replacement, no voter could name the new store.
+  // In a single-member cluster, any store of that member may vote. Otherwise, replacing its disk would leave the cluster without a
+  // voter forever.
   if (voterIds.length > 0 && members.length > 1)
     return { voters: voterIds, needed: quorumOf(voterIds.length) };
   const { voters } = survivorsOf(present, lost);
@@ -52,7 +53,7 @@ export function mayVote({ voters }: Electorate, node: NodeId, store: number): bo
   return voters.some((voter) => voter.node === node && (voter.store ?? store) === store);
 }
 
-/** Returns how many voters to use. The count is odd, because an even count tolerates no more failures. */
+/** Returns how many voters to use. The count is odd, because 2n voters tolerate no more failures than 2n - 1. */
 function voterCount(members: number): number {
   if (members <= 2) return 1;
   return members <= 4 ? 3 : 5;
@@ -88,7 +89,7 @@ export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): r
     const inNewZone = left.find(({ zone }) => chosen.every((other) => other.zone !== zone));
     chosen.push((inNewZone ?? left[0]) as (typeof candidates)[number]);
   }
-  // An even count would only enlarge the majority.
+  // Keep the count odd. An extra voter would increase the quorum size without improving fault tolerance.
   if (chosen.length % 2 === 0) chosen.pop();
   return chosen.map(({ voter }) => voter).sort((a, b) => (a.node < b.node ? -1 : 1));
 }
