@@ -10,7 +10,7 @@ import type { RawConfig } from './settings.ts';
 
 type ResolvePath = (field: Path, text: string) => string;
 
-/** Returns `undefined`, and adds a problem, if the settings don't say which member this node is. */
+/** Records an error in `problems` and returns `undefined` if the settings don't specify which member this node is. */
 export function completeConfig(
   raw: RawConfig,
   { resolvePath, isTerminal }: { readonly resolvePath: ResolvePath; readonly isTerminal: boolean },

@@ -23,8 +23,8 @@ export type Config = Override<
     storage: WithDefaults<Settings['storage'], 'path'>;
     log: WithDefaults<Settings['log'], 'format'>;
     /**
-     * The cluster settings from the configuration file. This field is set if the file has `join` and also lists this node as a
-     * member. Only the cluster's founding members use the field, and only until the first change to the cluster.
+     * The cluster settings from the configuration file. This field is set if the file has a `join` setting and also lists this node
+     * as a member. Only founding members use the field, and only while the cluster still has its initial cluster map.
      */
     founding?: Pick<Config, 'cluster' | 'members' | 'buckets' | 'gossip'>;
   }

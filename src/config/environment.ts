@@ -1,4 +1,4 @@
-/** Settings from the environment: `KINDRED_TIMEOUTS_REQUEST_MS` is `timeouts.request_ms`. */
+/** Reads settings from environment variables. For example, `KINDRED_TIMEOUTS_REQUEST_MS` sets `timeouts.request_ms`. */
 
 import { ConfigError } from './config-error.ts';
 import { nearest } from './nearest-name.ts';
@@ -64,7 +64,7 @@ export function readEnvironment(environment: Environment, paths: Iterable<string
 function isServiceLink(name: string, value: string): boolean {
   return (
     /^KINDRED_(SERVICE_(HOST|PORT)|PORT(_|$)|[A-Z0-9_]*_(SERVICE_HOST|SERVICE_PORT|PORT_\d+_))/.test(name) ||
-    // Require a URL, because KINDRED_CLIENT_PORT=7400 is a mistaken attempt to set a port.
+    // Match only URL values. A value such as KINDRED_CLIENT_PORT=7400 is a user's mistake and should be reported.
     (name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value))
   );
 }

@@ -5,9 +5,9 @@ import type { RawConfig } from './settings.ts';
 const wildcards: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
 /**
- * Drops the cluster-wide settings except for this node's own member entry. The node gets the members, buckets and replication
- * factor from the cluster, so it can reuse an existing member's file. Returns undefined and adds to `problems` if a setting is
- * missing.
+ * Drops the cluster-wide settings except for this node's own member entry. A joining node gets the members, buckets and replication
+ * factor from the cluster, so an existing member's configuration file can be reused. If a required setting is missing, records an
+ * error in `problems` and returns undefined.
  */
 export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | undefined {
   const id = raw.node ?? (raw.members.length === 1 ? raw.members[0]?.id : undefined);

@@ -1,4 +1,4 @@
-/** The package root. It is looked up because this code runs both from `src` and from the bundle in `dist`. */
+/** The package's root directory. It is located at runtime because this code runs both from `src` and from the bundle in `dist`. */
 
 import { findPackageJSON } from 'node:module';
 import { dirname } from 'node:path';

@@ -22,7 +22,7 @@ export interface ConfigSources {
   readonly environment?: Environment | undefined;
   /** Applied in order. */
   readonly flags?: readonly ConfigFlag[] | undefined;
-  /** True if logs go to a terminal, which selects the default `log.format`. */
+  /** True if logs go to a terminal. This determines the default for `log.format`. */
   readonly terminal?: boolean | undefined;
   /** Expands paths such as `~/kindred`. By default, paths are left unchanged. */
   readonly resolvePath?: ResolvePath | undefined;
@@ -43,7 +43,7 @@ export interface ConfigFlag {
   readonly name: string;
 }
 
-/** Warnings are about settings that are valid but may be mistakes. */
+/** A valid configuration, with warnings about any settings that look like mistakes. */
 export interface ParsedConfig {
   readonly config: Config;
   readonly warnings: readonly string[];

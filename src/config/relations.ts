@@ -58,7 +58,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
 interface LowerBound {
   readonly field: NumberSetting;
   readonly from: NumberSetting | 'buckets.value_bytes_max';
-  /** The minimum value of `field`. Default: the value of the setting that `from` names. */
+  /** The minimum value of `field`. Defaults to the value of the `from` setting. */
   readonly least?: number;
   /** Why the bound exists, and which of the two settings to change. */
   readonly why: string;

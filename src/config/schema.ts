@@ -46,7 +46,7 @@ export function checkShape(
   return { kind: 'invalid', problems: result.error.issues.flatMap(describe) };
 }
 
-/** Lists all settings in file order. A list such as `members` appears both as a whole and as the fields of its items. */
+/** Lists all settings in schema order. A list such as `members` gets one entry for itself and one for each field of its items. */
 export function knobs(): Setting[] {
   return [...leaves(settings, '')];
 }

@@ -1,4 +1,4 @@
-/** The constraints between the TLS settings, and which ports these settings leave unencrypted. */
+/** Validates combinations of TLS settings, and determines which ports are left unencrypted. */
 
 import type { Config, TlsConfig } from './config.ts';
 import { isLoopback } from './host.ts';
@@ -6,7 +6,7 @@ import type { RawConfig } from './settings.ts';
 
 type TlsField = keyof RawConfig['tls'];
 
-/** Two settings that contradict each other. The message is about the first. */
+/** A conflict between two settings. The error message describes the first setting. */
 interface TlsProblem {
   readonly fields: readonly [TlsField, TlsField];
   readonly message: string;

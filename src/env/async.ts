@@ -1,7 +1,8 @@
 /**
- * Promise-based waiting on top of `Env`. Packages that use real timers can't run in the simulator.
+ * Promise-based wait helpers built on `Env`. Third-party equivalents use real timers, so they can't run in the simulator.
  *
- * Aborting a signal ends a wait early, but never rejects it. Callers check `signal.aborted` afterward, because stopping is not an error.
+ * Aborting a signal makes a wait resolve early instead of rejecting, because stopping is not an error. Callers should check
+ * `signal.aborted` afterward.
  */
 
 import type { Timers } from './env.ts';

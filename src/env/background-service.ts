@@ -1,17 +1,17 @@
-/** The lifecycle that all background work of a node shares. */
+/** The common lifecycle of a node's background services. */
 
 import type { Timer, Timers } from './env.ts';
 
 /** Work that runs between a node's start and its shutdown, without a client waiting for it. */
 export interface BackgroundService {
   start?(): void;
-  /** Starts no more work, and resolves when the work in flight has finished. It's safe to call before `start`, and more than once. */
+  /** Stops scheduling new work, and resolves when in-flight work has finished. It's safe to call before `start` or repeatedly. */
   stop(): Promise<void> | void;
 }
 
 /**
- * The state behind one service: its stop signal, its tasks in flight and its timers.
- * A service that runs all of its work through this class only has to call `stop`.
+ * Manages a service's abort signal, in-flight tasks and timers. A service that runs all of its work through this class can shut
+ * down just by calling `stop`.
  */
 export class TaskGroup {
   readonly #controller = new AbortController();

@@ -9,7 +9,7 @@ export class Deadlines<Item> {
   readonly #env: Pick<Env, 'clock' | 'timers'>;
   readonly #reached: (item: Item) => void;
   readonly #items = new RenewedMap<Item, number>();
-  /** Fires at the earliest known deadline, even if that operation has already finished. */
+  /** The timer for the earliest known deadline. It fires even if the operation with that deadline has already finished. */
   #timer: Timer | undefined;
   #timerMs = Number.POSITIVE_INFINITY;
 
@@ -19,7 +19,7 @@ export class Deadlines<Item> {
     this.#reached = reached;
   }
 
-  /** `deadlineMs` is a monotonic time. */
+  /** `deadlineMs` is a timestamp on the monotonic clock. */
   add(item: Item, deadlineMs: number): void {
     this.#items.set(item, deadlineMs);
     if (deadlineMs < this.#timerMs) this.#watch(deadlineMs);

@@ -1,4 +1,4 @@
-/** Converts keys to strings for Maps, which compare arrays by identity. */
+/** Converts byte-array keys to strings so that they can be used in a Map, which would compare arrays by identity. */
 
 let lastNamed: Uint8Array | undefined;
 let lastName = '';

@@ -27,11 +27,11 @@ export type RarePath =
   | 'read-digest-differs'
   /** A read sends a hedged request immediately. */
   | 'hedge-at-once'
-  /** A lease covers only one epoch, so the next key must wait for a new lease. */
+  /** An epoch lease grants only one epoch, so the first write of the next new key must wait for another lease. */
   | 'epoch-lease-of-one'
   /** A replica runs out of epochs and switches to a new ID. */
   | 'epochs-used-up'
-  /** A replica starts a new epoch for a key unnecessarily, which adds an entry to the key's clock. */
+  /** A replica starts a new epoch for a key unnecessarily, which adds an entry to the key's vector clock. */
   | 'epoch-not-continued'
   /** A read is coalesced with another read of its key, as if the key were hot. */
   | 'reads-share-early'
@@ -47,7 +47,7 @@ export type RarePath =
   | 'tree-read-needlessly'
   /** A partition's Merkle trees are saved right after a write. */
   | 'tree-stored-early'
-  /** A replica reports no hash for a partition, so a scan compares key lists. */
+  /** A replica omits a partition's hash, which forces a scan to compare the replicas' key lists instead. */
   | 'scan-without-hash'
   /** A scan page ends after one record. */
   | 'scan-page-of-one'

@@ -16,7 +16,7 @@ function hash64(bytes: Uint8Array): Token {
   return { high: halves.getUint32(0), low: halves.getUint32(4) };
 }
 
-/** Returns xxh64 with seed 0. */
+/** Returns the xxh64 hash function, with seed 0. */
 export function loadHash64(): Promise<Hash64> {
   return Promise.resolve(hash64);
 }

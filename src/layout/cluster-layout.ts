@@ -2,12 +2,12 @@
  * The single source of truth for the members, the buckets and the replicas of each key. Other code always queries this object
  * instead of reading the configuration.
  *
- * The layout follows the cluster map (core/cluster-map/cluster-map.ts). Map 1 comes from the configuration. A node rejects that
- * configuration if its data was written under a different layout (core/layout/written-layout.ts). Later maps are adopted at
- * runtime.
+ * The layout is derived from the cluster map (core/cluster-map/cluster-map.ts). The initial map, version 1, is built from the
+ * configuration. A node rejects that configuration if the node's data was written under a different layout
+ * (core/layout/written-layout.ts). Later maps are adopted at runtime.
  *
- * Addresses are the exception. This node's address comes from its configuration, and a peer's current address may be newer than the
- * one in the map (see `relocate`).
+ * Addresses don't always come from the map. This node's address comes from its configuration, and a peer may have moved to a new
+ * address since the map was created (see `relocate`).
  */
 
 import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
@@ -42,8 +42,8 @@ interface Owners {
   /** The replicas of each partition, computed on first use. */
   readonly byPartition: (PartitionOwners | undefined)[];
   /**
-   * Interns the objects in `byPartition` by their `present` and `other` replicas. A small cluster has few distinct replica sets, so
-   * the objects stay in the CPU cache.
+   * Deduplicates the objects in `byPartition`, so that partitions with the same `present` and `other` replicas share one object. A
+   * small cluster has few distinct replica sets, so the shared objects stay in the CPU cache.
    */
   readonly byReplicas: Map<Replicas, Map<Replicas | undefined, PartitionOwners>>;
 }
@@ -53,10 +53,10 @@ export class ClusterLayout implements Layout {
   readonly partitions: number;
   readonly hash64: Hash64;
   readonly #buckets = new Map<string, Bucket>();
-  /** All buckets by name. The object stays the same when the map changes. */
+  /** All buckets by name. This object is updated in place when the cluster map changes. */
   readonly buckets: ReadonlyMap<string, Bucket> = this.#buckets;
   readonly #classes = new Map<string, OwnerClass>();
-  /** The owner class of each bucket. The object stays the same when the map changes. */
+  /** The owner class of each bucket. This object is updated in place when the cluster map changes. */
   readonly classes: ReadonlyMap<string, OwnerClass> = this.#classes;
   readonly #listeners: ((map: ClusterMap, before: ClusterMap) => void)[] = [];
   readonly #relocationListeners: (() => void)[] = [];
@@ -106,7 +106,8 @@ export class ClusterLayout implements Layout {
   }
 
   /**
-   * The map version that a call must carry to be served. While a newer map is being stored, the value is 0 and no call is served.
+   * The cluster map version that this node is serving. Only calls with this version are served. While a newer map is being written
+   * to disk, the value is 0 and no calls are served.
    */
   get serving(): number {
     return this.#serving;
@@ -164,7 +165,7 @@ export class ClusterLayout implements Layout {
   /** Returns the current placement of an owner class. It's built on first use. */
   readonly placementFor = (ownerClass: OwnerClass): Placement => this.#ownersFor(ownerClass).present;
 
-  /** Returns the replicas of a partition and their roles. The object stays the same until the map changes. */
+  /** Returns a partition's replicas and their roles. The result is cached until the cluster map changes. */
   readonly ownersOf = (ownerClass: OwnerClass, partition: PartitionId): PartitionOwners => {
     const { present, other, byPartition, byReplicas } = this.#ownersFor(ownerClass);
     const known = byPartition[partition];
@@ -195,8 +196,8 @@ export class ClusterLayout implements Layout {
   }
 
   /**
-   * Returns a predicate that is true if this node keeps a partition under `map`. The node keeps a partition if it's still one of
-   * the replicas, or if all of the partition's replicas are lost.
+   * Returns a predicate that tests whether this node should keep a partition's data under `map`. The node keeps the data if it is
+   * still a replica of the partition, or if all of the partition's replicas have been permanently lost.
    */
   keepsUnder(map: ClusterMap): (ownerClass: OwnerClass, partition: PartitionId) => boolean {
     const lost = map.change?.without ?? [];
@@ -312,7 +313,7 @@ export class ClusterLayout implements Layout {
     waiting.resolve();
   }
 
-  /** Calls listeners in registration order after each adoption, before any call is served under the new map. */
+  /** Registers a listener for new maps. Listeners run in registration order, before any call is served under the new map. */
   onChange(listener: (map: ClusterMap, before: ClusterMap) => void): void {
     this.#listeners.push(listener);
   }
@@ -328,7 +329,7 @@ export class ClusterLayout implements Layout {
     this.#relocationListeners.push(listener);
   }
 
-  /** Resolves when this node serves calls under a map of at least this version. */
+  /** Resolves once this node is serving the given map version or a later one. */
   async reached(number: number): Promise<void> {
     while (this.version < number || this.#serving === 0) await this.#later.promise;
   }
@@ -402,7 +403,7 @@ function textOf(members: readonly MapMember[]): string {
     .join(' ');
 }
 
-/** Builds map 1 from the configuration. It has no voters, so all members vote on map 2. */
+/** Builds the initial cluster map from the configuration. This map lists no voters, so all members vote on the next map. */
 function firstMap(config: Pick<Config, 'members' | 'cluster' | 'buckets'>): ClusterMap {
   const { members, cluster, buckets } = config;
   return {

@@ -43,13 +43,13 @@ export interface LinearizableRecordsDependencies {
 }
 
 /**
- * The maximum number of corrupt keys to track. Beyond that, every corrupt key gets a new corruption ID and its repair starts over.
+ * The maximum number of corrupt keys to track. If the limit is exceeded, all tracked keys are forgotten and their repairs restart.
  */
 const corruptionIdsMax = 10_000;
 
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
-  /** The corruption ID of each corrupt key. See `HeldRecord`. */
+  /** An ID for each corrupt key's current corruption. A write must include this ID to replace the record. See `HeldRecord`. */
   readonly #damages = new Map<string, number>();
   #lastCorruption: number;
   /** Set when `#damages` overflows. From then until the next restart, the leader trusts none of this store's records. */
@@ -108,7 +108,7 @@ export class LinearizableRecords {
     const { pending, promises } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
-    // Queue the promise before the record, because a crash may cut the queue at any point.
+    // Queue the Paxos promise before the record, so that a crash can't leave the record on disk without the promise.
     if (promise !== before) void this.#keep(key, promise);
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
@@ -138,7 +138,7 @@ export class LinearizableRecords {
     return this.#deps.ageMs(key, newest.bytes);
   }
 
-  /** Adopts another acceptor's promise. This is needed when this store joins a partition's acceptors or replaces one of them. */
+  /** Adopts another acceptor's promise. This is needed when this store becomes a new or replacement acceptor for a partition. */
   async learn(place: KeyPartition, { round, leader, floor }: PartitionPromise): Promise<void> {
     const { promises } = this.#deps;
     const before = promises.get(place);
@@ -202,8 +202,8 @@ export class LinearizableRecords {
     if (response.kind === 'damaged') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
-    // Raise the revision floor. Otherwise, a revision that was issued before a restore or a bucket deletion could match an absent
-    // key.
+    // Raise the revision floor. Otherwise, a condition on a stale revision, issued before a restore or a bucket deletion, could
+    // succeed on a key that doesn't exist.
     const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }

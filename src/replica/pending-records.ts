@@ -73,7 +73,7 @@ interface Pending extends PendingChange {
   readonly unread: boolean;
 }
 
-/** New records of one partition that share a batch. See `PendingRecords.writeNew`. */
+/** A batch of new records that all belong to one partition. See `PendingRecords.writeNew`. */
 interface NewRecords {
   readonly partition: PartitionId;
   readonly stored: Promise<void>;
@@ -94,7 +94,7 @@ export class PendingRecords {
   /** For each corrupt key, the value of `#timesCorrupt` when the corruption was last detected. */
   readonly #corrupt = new Map<string, number>();
   #timesCorrupt = 0;
-  /** What `corruptionOf` returns for keys that are not in `#corrupt`. It changes whenever that map is cleared. */
+  /** The value that `corruptionOf` returns for keys that are not in `#corrupt`. It changes whenever `#corrupt` is cleared. */
   #forgottenCorruption = 0;
 
   constructor(records: Records, changes: RecordChanges, cache: RecordCache) {

@@ -53,7 +53,7 @@ export class PlacedRecords {
     return this.#last;
   }
 
-  /** Reads a record, hiding collectable tombstones. Throws EngineError, or MalformedError like `place`. */
+  /** Reads a record, treating garbage-collectable tombstones as absent. Throws EngineError, or MalformedError if `place` does. */
   read(recordKey: Uint8Array): ReadRecord {
     const place = this.place(recordKey);
     const read = this.#deps.replica.read(place);
@@ -61,7 +61,7 @@ export class PlacedRecords {
     return this.#deps.isCollectable(place, read.record) ? { kind: 'absent' } : read;
   }
 
-  /** Reads the record from disk, even if `read` would hide it. Throws like `read`. */
+  /** Reads the record from disk, even if it is a garbage-collectable tombstone. Throws the same errors as `read`. */
   readStored(recordKey: Uint8Array): ReadRecord {
     return this.#deps.replica.readDisk(this.place(recordKey));
   }
@@ -100,7 +100,7 @@ export class PlacedRecords {
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
     const place = { recordKey, partition, replication: bucket.replication };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
-    // Report the rejection as corruption. This makes the sender turn to the leader, which rewrites the key.
+    // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };
   }
@@ -117,7 +117,7 @@ function corruptRecord(): ReplyBody {
   return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
 }
 
-/** The most common write response. It is shared to avoid an allocation that would live until the write completes. */
+/** The most common write response. Sharing one instance avoids allocating an object for every in-flight write. */
 const changedAndSynced: ReplyBody = {
   $case: 'merged',
   value: { changed: true, synced: true, record: undefined },

@@ -27,13 +27,13 @@ export class CachedRecord {
     this.record = record;
   }
 
-  /** The digest that replicas compare. */
+  /** The record's digest, which replicas use to compare their copies. */
   get digest(): string {
     this.#digest ??= digestName64(this.record);
     return this.#digest;
   }
 
-  /** True if every version expires or is a deletion, so the record will eventually be collectable. Throws MalformedError. */
+  /** True if every version has a TTL or is a deletion, so the record can eventually be garbage-collected. Throws MalformedError. */
   get isPerishable(): boolean {
     this.#isPerishable ??= deathOfEncoded(this.record) !== undefined;
     return this.#isPerishable;
@@ -211,7 +211,7 @@ export class RecordCache {
     entry.change = change;
   }
 
-  /** Completes a key's latest change. `record` is the newly stored record, if it should be cached. */
+  /** Marks a key's latest pending change as complete. Pass the newly stored record as `record` to cache it. */
   end({ held }: PendingChange, record: CachedRecord | undefined): void {
     const entry = held as Entry;
     const { generation, name } = entry;
@@ -233,7 +233,8 @@ export class RecordCache {
   #renewWhenFull(): void {
     if (this.#young.bytes <= this.#generationBytesMax) return;
     const next = new Generation();
-    // Move pending changes out of the generation that is being dropped. This is rare, because few disk writes take that long.
+    // Keep any pending changes from the generation that is being dropped. There are rarely any, because most disk writes finish
+    // long before their generation is dropped.
     if (this.#old.changes > 0)
       for (const entry of this.#old.entries.values()) if (entry.change !== undefined) next.add(entry);
     this.#old = this.#young;

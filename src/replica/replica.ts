@@ -85,8 +85,8 @@ export type MergedRecord =
       /** True if the change is fsynced before the response is sent. */
       readonly synced: boolean;
       /**
-       * The merged record. It is set only if the sender is out of date: the incoming record contains a version that has since been
-       * replaced, and the sender has seen all the writes that this replica has.
+       * The merged record, returned so that the sender can drop obsolete versions. It is set only if the incoming record contains a
+       * superseded version even though the sender has seen all the writes that this replica has seen.
        */
       readonly withoutReplaced?: Uint8Array;
     }
@@ -174,13 +174,13 @@ export class Replica {
     intent: ClientIntent,
     options: {
       readonly sync: boolean;
-      /** True if the peers were asked for their records. Defaults to false. */
+      /** True if the caller has already requested this key's record from the other replicas. Defaults to false. */
       readonly hasAsked?: boolean;
-      /** True if this replica has merged the records of a quorum. Defaults to false. */
+      /** True if this replica has already merged the key's records from a quorum of replicas. Defaults to false. */
       readonly hasQuorum?: boolean;
       /** The dot of an earlier attempt at the same request, as reported by another replica. */
       readonly attempt?: Dot | undefined;
-      /** Treats a corrupt local record as absent. Allowed only after the peers were asked for the record. */
+      /** Treats a corrupt local record as absent. Allowed only after requesting the record from the other replicas. */
       readonly forgetCorrupt: boolean;
       /** The identity that creates the version. Defaults to this replica. */
       readonly own?: OwnReplica;
@@ -210,9 +210,9 @@ export class Replica {
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // An earlier attempt already applied a replayed write, so report `begun` even if the disk read below fails.
+      // If this is a retry of a write that was already applied, report it as `begun` even if the disk read below fails.
       begun = replayed;
-      // Rewrite a replayed record if the caller wants an fsync, because the first attempt may have been buffered.
+      // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);
       const stored = isWritten ? this.#pending.write(key, current, bytes, options) : held?.stored;
       if (isWritten) {
@@ -318,7 +318,7 @@ export class Replica {
             recordKey: key.recordKey,
           });
     const changed = merged !== held?.record;
-    // If the merge changed nothing in the incoming record, reuse its bytes.
+    // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
     const how = { sync: options.sync, lasting: isIncoming, unread: options.unread ?? false };
@@ -391,7 +391,7 @@ export class Replica {
     return record === decision.record ? decision : { ...decision, record };
   }
 
-  /** Checks the size limits. A write that shrinks a record is always accepted, or an oversized record could never be resolved. */
+  /** Checks the size limits. A write that shrinks a record is always accepted, so that clients can fix an oversized record. */
   #oversize(
     decision: Exclude<WriteDecision, { kind: 'refused' }>,
     bytes: Uint8Array | undefined,

@@ -40,9 +40,7 @@ export interface BucketFill {
 
 const keysPerSlice = 256;
 const microsPerSecond = 1_000_000;
-/**
- * Expiry times are grouped into slots to limit memory use. A slot spans roughly the TTL divided by this number, and at least 1 s.
- */
+/** To limit memory use, expiry times are grouped into slots. Each slot is about TTL / `slotsPerTtl` long, with a minimum of 1 s. */
 const slotsPerTtl = 1_024;
 
 export class StoredBytes implements BackgroundService {
@@ -138,7 +136,7 @@ export class StoredBytes implements BackgroundService {
     const { records, throttle } = this.#deps;
     let keys = 0;
     let bytes = 0;
-    // This must happen in the same synchronous step as taking the scan's snapshot.
+    // Mark the partition as counted in the same synchronous step in which the scan takes its snapshot.
     bucket.begin(partition);
     for await (const [recordKey, read] of records.bucketEntries(partition, name)) {
       if (this.#tasks.signal.aborted) break;

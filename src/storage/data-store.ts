@@ -130,7 +130,7 @@ async function openStores(
     flush: () => commit.flush(),
     sizeBytes: () => engine.sizeBytes(),
     async close() {
-      // Record a clean shutdown. This tells the next run that every dot that this process sent to a peer is also on disk.
+      // Record a clean shutdown. At the next start, this proves that every dot sent to a peer also reached the local disk.
       try {
         await identity.endCleanly();
       } catch (error) {

@@ -11,7 +11,10 @@ import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Timer, Timers } from '../env/env.ts';
 
-/** How often to check for new and deleted files. A log file exists for several seconds except under extreme write load. */
+/**
+ * How often to check for new and deleted files. This is often enough to see each log file, because a log normally exists for
+ * several seconds.
+ */
 const pollIntervalMs = 250;
 /** Directories with more files than this are polled less often, because listing them blocks the main thread. */
 const filesPerPoll = 1_000;
@@ -30,7 +33,8 @@ export class DeferredDeletion {
   #passes = 0;
 
   /**
-   * Polls a LevelDB directory until `stop` is called. Keeps at most `openMax` tables open. Deleting any other table is still slow.
+   * Polls a LevelDB directory until `stop` is called. Keeps at most `openMax` table files open. Tables beyond that limit are still
+   * slow to delete.
    */
   constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
     this.#folder = folder;

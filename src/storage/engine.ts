@@ -19,7 +19,7 @@ export interface KeyRange {
   readonly limit?: number;
   /** Iterates in descending order. With a limit, the last entries of the range are returned. */
   readonly reverse?: boolean;
-  /** Allows the engine to return empty values. */
+  /** True if the caller needs only the keys, in which case the engine may return empty values. */
   readonly keysOnly?: boolean;
 }
 
@@ -32,7 +32,7 @@ export interface EntryBlock {
 
 /** Distinguishes a data directory from its copies. See directory-marker.ts for the mechanism and its limits. */
 export interface DirectoryMark {
-  /** The markers that existed when the directory was opened. In a copy, none of them matches the stored marker. */
+  /** The markers that existed at startup. If the directory is a copy, none of them matches the marker recorded in the store. */
   readonly found: readonly string[];
   /** Durably creates a new marker and returns it for the caller to store. Called once. Rejects with EngineError. */
   make(): Promise<string>;

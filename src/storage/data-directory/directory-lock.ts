@@ -47,8 +47,8 @@ async function takeLock(folder: string): Promise<ClassicLevel> {
     return await openLevel(folder);
   } catch (error) {
     if (engineError(error, '', '').code === 'locked') throw error;
-    // The lock database holds no data, so it's safe to recreate. destroy() takes the lock first, so it can't delete one that is in
-    // use.
+    // The lock database holds no data, so it's safe to recreate. destroy() acquires the lock first, so it can't delete a database
+    // that another process is using.
     await ClassicLevel.destroy(folder);
     return openLevel(folder);
   }

@@ -16,7 +16,7 @@ export class DiskSpace {
     this.#path = path;
   }
 
-  /** The result of the last check. Reading it starts a new check in the background, so a hung disk never blocks the caller. */
+  /** The cached result of the last check. Each access starts a background refresh, so a hung disk never blocks the caller. */
   get last(): Space | undefined {
     void this.#look();
     return this.#last;

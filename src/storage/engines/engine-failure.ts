@@ -61,7 +61,7 @@ export class FailStop {
     return this.#error;
   }
 
-  /** Like `fail`, but for a cause that is determined asynchronously. Operations are rejected in the meantime. */
+  /** Like `fail`, but the cause is determined asynchronously. The engine rejects operations while it waits for the cause. */
   async failWith(reason: Promise<unknown>, doing: string): Promise<EngineError> {
     if (this.#error !== undefined) return this.#error;
     const stopped = new EngineError('io-error', `${doing} ${this.#path} has failed`);

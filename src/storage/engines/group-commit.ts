@@ -47,7 +47,7 @@ export class GroupCommit {
   /** Only the last batch accepts new operations. */
   #queue: Batch[] = [];
   #queuedBytes = 0;
-  /** The promise of the batch that was queued last. It may already be written. */
+  /** The completion promise of the most recently queued batch. It may already have resolved. */
   #lastDone: Promise<void> | undefined;
   /**
    * The number of batches written without an fsync. It starts at 1, because the previous run may have left unsynced writes.
@@ -147,7 +147,7 @@ export class GroupCommit {
       last !== undefined &&
       last.operations.length < batchOperationsMax &&
       last.bytes < batchBytesMax &&
-      // Fault injection point. Safe because callers can't rely on sharing a batch.
+      // Fault injection point. Starting a new batch early is safe because callers can't assume that their writes share a batch.
       !this.#env.rarePath('group-commit-cut-short')
     )
       return last;
@@ -165,8 +165,8 @@ export class GroupCommit {
   }
 
   /**
-   * Makes all previously queued operations durable. A synced write is not enough for that, because the LSM engine can lose an older
-   * unsynced write and keep a newer one. Rejects with EngineError.
+   * Makes all previously queued operations durable. A synced write doesn't guarantee this, because the LSM engine can persist that
+   * write and still lose an older unsynced one. Rejects with EngineError.
    */
   async flush(): Promise<void> {
     await this.written();
@@ -178,7 +178,7 @@ export class GroupCommit {
     } catch (cause) {
       // Acknowledged buffered writes may have been lost, so stop the store as if a write had failed.
       const error = engineError(cause, 'flushing', 'the store');
-      // Wait for any write in flight, which may fail too and record the cause first.
+      // Wait for any in-flight write first. If that write also fails, its error is recorded as the cause.
       await this.#idle();
       if (error.code !== 'closed' && this.#failure === undefined) this.#fail(error, []);
       throw error;
@@ -202,9 +202,9 @@ export class GroupCommit {
   }
 
   /**
-   * Drains the queue, flushes, and then writes the operation `last`, which can therefore safely record a clean shutdown. Later
-   * writes are rejected, because a power failure could lose them even though the shutdown was recorded as clean. If the store has
-   * failed, `last` is not written.
+   * Drains the queue, flushes, and then writes `last`. Because everything else is durable by then, `last` can safely record a clean
+   * shutdown. Later writes are rejected, because a power failure could lose them even though the shutdown was recorded as clean. If
+   * the store has failed, `last` is not written.
    */
   async end(last: EngineOperation): Promise<void> {
     this.#ended ??= new EngineError('closed', 'the store is being closed');

@@ -1,7 +1,7 @@
 /**
- * Allocates the epochs that a store uses in its dots. Each epoch is issued once per replica ID. Before the epochs run out, the
- * store switches to a derived ID, which peers can map back to the store (`storeOf`). Epochs are leased in blocks to amortize the
- * fsync.
+ * Allocates the epochs that a store uses in its dots. An epoch is never reused under the same replica ID. When a replica ID is
+ * about to run out of epochs, the store switches to a derived ID, which peers can map back to the store (`storeOf`). Epochs are
+ * leased in blocks to amortize the fsync.
  */
 
 import { assert } from '../../core/assert.ts';
@@ -14,7 +14,7 @@ export interface StoredEpochs {
   readonly replicaId: number;
   /** The first epoch that has never been leased. */
   readonly lease: number;
-  /** The lowest epoch that may still issue dots. Lower epochs may have dots that were sent to peers but lost from the disk. */
+  /** The lowest epoch in which new dots may be issued. Dots in lower epochs may have been sent to peers and then lost locally. */
   readonly floor: number;
 }
 
@@ -38,7 +38,8 @@ export function nextLease(stored: StoredEpochs, firstId: number, env: Env): Stor
     !isFull || next !== firstId,
     'this store has run out of epochs for new keys; restart the node with an empty data directory to rebuild it from its peers',
   );
-  // Fault injection point. Switching IDs early is safe because no dot uses the next ID yet. It adds one entry to each vector clock.
+  // Fault injection point. Switching IDs early is safe because no dot uses the next ID yet. The only cost is an extra vector clock
+  // entry.
   const isUsedUp = isFull || (next !== firstId && env.rarePath('epochs-used-up'));
   return isUsedUp
     ? { replicaId: next, lease: 1 + size, floor: 0 }
@@ -72,7 +73,7 @@ export class EpochLease implements OwnReplica {
     this.#next = firstEpochOf(stored, before);
   }
 
-  /** The replica ID that goes with `nextEpoch`. It changes only between event-loop iterations. */
+  /** The replica ID to use with epochs from `nextEpoch`. It never changes during an event-loop iteration. */
   get replica(): ReplicaId {
     return this.#stored.replicaId as ReplicaId;
   }
@@ -110,8 +111,8 @@ export class EpochLease implements OwnReplica {
   }
 
   /**
-   * Raises the floor above every epoch used so far, so that none of those epochs issues another dot. Call this when the store may
-   * lose track of the dots that it has issued. Resolves when the new floor is durable. Rejects if the store has failed.
+   * Raises the epoch floor above every epoch used so far, so that no more dots are issued in those epochs. Call this when the store
+   * may lose track of the dots that it has issued. Resolves when the new floor is durable. Rejects if the store has failed.
    */
   async raiseFloor(): Promise<void> {
     while (this.#refill !== undefined) await this.#refill;
@@ -130,7 +131,7 @@ export class EpochLease implements OwnReplica {
       if (lease.replicaId !== before.replicaId) this.#next = firstEpochOf(lease, before);
       this.#refill = undefined;
     });
-    // A failed lease also fails the group commit, whose listeners stop the node. ensureEpochs() rejects with the cause.
+    // If the lease can't be written, the group commit's failure listeners stop the node, and ensureEpochs() reports the error.
     this.#refill.catch(() => undefined);
   }
 }

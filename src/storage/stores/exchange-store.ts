@@ -35,7 +35,7 @@ export interface ExchangeStoreDependencies {
   readonly commit: GroupCommit;
 }
 
-/** The retained exchanges with one peer for one replication factor. */
+/** The stored history of anti-entropy exchanges with one peer, for one replication factor. */
 export interface StoredExchanges {
   readonly peer: NodeId;
   readonly ownerClass: OwnerClass;
@@ -85,7 +85,10 @@ export class ExchangeStore {
     await this.putRules(rules);
   }
 
-  /** Stores the rules for future exchanges. The removal of older exchanges must be queued first. Rejects with EngineError. */
+  /**
+   * Stores the digest of the buckets and placement that future exchanges will run under. The caller must first queue the removal of
+   * older exchanges. Rejects with EngineError.
+   */
   putRules(rules: Uint8Array): Promise<void> {
     const { crc32, commit } = this.#deps;
     const key = Uint8Array.of(prefix, rulesKind);

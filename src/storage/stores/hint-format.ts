@@ -9,13 +9,13 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import { number64 } from '../number64.ts';
 
 export interface StoredHint {
-  /** The encoded record for the target. */
+  /** The encoded record to deliver to the target replica. */
   readonly record: Uint8Array;
   /** The wall-clock time when the hint was first stored, in microseconds since 1970. 0 means unknown and sorts first. */
   readonly keptAtMicros: number;
-  /** The latest known watermark of the target's store when the hint was first stored, or 0 if none was known. */
+  /** The target store's last known watermark at the time that the hint was first stored, or 0 if unknown. */
   readonly receiverMark: number;
-  /** True if the hint counted toward a client's acknowledgment. Such a hint may be the only copy, so it never expires. */
+  /** True if the hint counted toward a write's consistency level. Such a hint may be the write's only copy, so it never expires. */
   readonly counted: boolean;
   /** True if this store was the coordinating replica for every version in the hint (ADR 14). */
   readonly madeHere: boolean;

@@ -35,7 +35,7 @@ import type { StoreDependencies } from './store-dependencies.ts';
 export interface HintStoreOptions {
   /**
    * The limit on the total size of hint keys and values. Beyond it, `keep` returns `full` and anti-entropy must repair the missed
-   * writes. Hints that don't count toward an acknowledgment are limited to 90% of this size.
+   * writes. Hints that don't count toward a write's consistency level are limited to 90% of this size.
    */
   readonly bytesMax: number;
 }
@@ -50,7 +50,7 @@ export interface HintKeeping {
   readonly policy: ConflictPolicy;
   /** The latest known watermark of the target's store, or 0 if there is none. */
   readonly receiverMark: number;
-  /** True if the hint counts toward a client's acknowledgment. Such a hint never expires. */
+  /** True if the hint counts toward the write's consistency level. Such a hint never expires. */
   readonly counted: boolean;
   /** True if this store created all of the record's versions. */
   readonly madeHere: boolean;
@@ -72,8 +72,8 @@ interface Flight {
 
 const entriesPerTick = 64;
 /**
- * The share of the space available to hints that don't count toward an acknowledgment. The rest is reserved for hints that do
- * count, because a client's write fails if such a hint can't be stored.
+ * The fraction of the space available to hints that don't count toward a write's consistency level. The rest is reserved for hints
+ * that do count, because a client's write fails if such a hint can't be stored.
  */
 const uncountedShare = 0.9;
 const checksumLength = 4;
@@ -124,12 +124,12 @@ export class HintStore {
     return this.#kept;
   }
 
-  /** Returns the totals of each target that has hints. */
+  /** Returns the hint totals for each target that has pending hints. */
   targets(): ReadonlyMap<NodeId, HintTotals> {
     return this.#totals;
   }
 
-  /** Registers a listener that is called whenever a hint starts to count toward an acknowledgment, whether it is new or merged. */
+  /** Calls `listener` whenever a new or existing hint is first marked as counting toward a write's consistency level. */
   onCounted(listener: (target: NodeId, keptAtMicros: number) => void): void {
     this.#countedListeners.push(listener);
   }
@@ -177,8 +177,8 @@ export class HintStore {
   }
 
   /**
-   * Returns up to `limit` age index entries that follow `after`, oldest first. Fewer than `limit` means that there are no more. The
-   * hints may be removed or changed before the caller reads them (see `at`).
+   * Returns up to `limit` age index entries that follow `after`, oldest first. A shorter result means that there are no more
+   * entries. The hints may be removed or changed before the caller reads them (see `at`).
    */
   async oldest(target: NodeId, after: HintOrder | undefined, limit: number): Promise<HintOrder[]> {
     const places: HintOrder[] = [];

@@ -30,9 +30,9 @@ export const linearizableFormat = 6;
 export const groupsFormat = 8;
 
 /**
- * The format that adds value files (value-files/large-value-engine.ts). A store adopts it when it writes its first large value.
- * Value files don't affect peers, so the node keeps reporting the format in its `shared-format` entry to them. A store with a
- * format above this one was written by a newer release.
+ * The format that adds value files (value-files/large-value-engine.ts). A store adopts this format when it writes its first large
+ * value. Value files are purely local, so the node doesn't report this format to peers. It reports the format stored in its
+ * `shared-format` entry instead. Any format above this one comes from a newer release.
  */
 export const valueFilesFormat = 9;
 
@@ -70,7 +70,7 @@ export interface IdentityOptions {
   readonly decideLayout?: (written: string | undefined) => LayoutDecision;
   /** Defaults to the newest format that this release reads. */
   readonly newestFormat?: number;
-  /** Returns true if the store has lost state that peers rely on, so it needs a new replica ID. Defaults to false. */
+  /** Returns true if the store has lost state that peers rely on and therefore needs a new replica ID. Defaults to false. */
   readonly hasForgotten?: () => Promise<boolean>;
 }
 
@@ -108,7 +108,7 @@ const names = [
 export type IdentityName = (typeof names)[number];
 
 export interface StoredIdentity {
-  /** The newest format of any data that the store shares with other nodes. */
+  /** The newest format that this store's replicated data may be in. */
   readonly format: number;
   readonly hasValueFiles: boolean;
   /** The newest format that every member's store is known to support, or 0 if the members have not agreed on one. */
@@ -122,7 +122,7 @@ export interface StoredIdentity {
   readonly mark: string | undefined;
   /** True if the store was stopped because peers proved that it had been rolled back. */
   readonly setBack: boolean;
-  /** The store's running time (core/running-time.ts). */
+  /** The store's total uptime across restarts (core/running-time.ts). */
   readonly runningMs: number;
   /** The store's previous replica ID and watermark, which peers use to check for a rollback. Both are 0 if no check is pending. */
   readonly formerReplicaId: number;
@@ -131,11 +131,11 @@ export interface StoredIdentity {
   readonly bornMark: number;
   /** The layout that the data was written under (core/layout/written-layout.ts). Stores from earlier releases have none. */
   readonly layout: string | undefined;
-  /** The latest cluster map, or `undefined` if the cluster is still at map 1, which comes from the configuration file. */
+  /** The latest cluster map, or `undefined` if the cluster is still using the initial map from the configuration file. */
   readonly clusterMap: string | undefined;
   /** The store's votes on cluster maps (core/cluster-map/paxos/acceptor.ts). */
   readonly mapVotes: string | undefined;
-  /** The addresses of members that have moved (membership/peer-locator.ts). */
+  /** The new addresses of members that have moved (membership/peer-locator.ts). */
   readonly peerAddresses: string | undefined;
 }
 

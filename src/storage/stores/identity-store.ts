@@ -47,7 +47,7 @@ export async function openIdentityStore(
   options: IdentityOptions,
 ): Promise<IdentityStore> {
   const stored = await readIdentity(deps, options);
-  // From map 2 on, the cluster map determines placement instead of the configuration file.
+  // The configuration file determines placement only until the first cluster map is stored.
   const layout =
     stored?.clusterMap === undefined
       ? layoutToServe(stored?.layout, options, await hasRecordsOrHints(deps.engine))
@@ -170,7 +170,7 @@ function newId(env: Env): Pick<StoredIdentity, 'replicaId' | 'epochs'> {
 
 /**
  * Assigns a new replica ID to existing data, and saves the old ID so that peers can check for a rollback before the node serves
- * requests. If an ID is already saved, it is kept, because no peer has accepted the store under a later ID.
+ * requests. A previously saved ID is not overwritten, because it is still the last ID under which peers accepted this store.
  */
 function newIdOver(
   { replicaId, epochs, highWaterMicros, formerReplicaId, formerMark }: StoredIdentity,
@@ -193,7 +193,7 @@ export class IdentityStore {
   readonly epochs: EpochLease;
   /** The total time that this store has been in service, across restarts. It is persisted with the clock watermark. */
   readonly running: RunningTime;
-  /** The value that `savePeerAddresses` last stored before this run. */
+  /** The peer addresses that were on disk at startup. See `savePeerAddresses`. */
   readonly peerAddresses: string | undefined;
   readonly #crc32: Crc32;
   readonly #commit: GroupCommit;
@@ -294,12 +294,12 @@ export class IdentityStore {
     this.#layout = undefined;
   }
 
-  /** The newest format of any data that this store shares with other nodes. */
+  /** The newest format that this store's replicated data may be in. */
   get format(): number {
     return this.#format;
   }
 
-  /** The newest format that this store knows is safe to write. */
+  /** The newest format that is known to be safe to write, because every member supports it. */
   get writtenFormat(): number {
     return this.#writtenFormat;
   }
@@ -334,13 +334,13 @@ export class IdentityStore {
     this.#formatListeners.push(listener);
   }
 
-  /** Records that every member's store has this format. */
+  /** Records that every member's store supports this format. */
   async noteWrittenFormat(format: number): Promise<void> {
     this.#writtenFormat = format;
     await this.#commit.write(put(this.#crc32, 'written-format', number64(format)), { sync: true });
   }
 
-  /** The latest serialized cluster map, or `undefined` for map 1, which comes from the configuration file. */
+  /** The latest serialized cluster map, or `undefined` for the initial map, which comes from the configuration file. */
   get clusterMap(): string | undefined {
     return this.#clusterMap;
   }
@@ -354,7 +354,7 @@ export class IdentityStore {
     this.#clusterMap = text;
   }
 
-  /** This store's persisted votes, serialized. */
+  /** This store's persisted votes on cluster maps, in serialized form. */
   get mapVotes(): string | undefined {
     return this.#mapVotes;
   }
@@ -365,7 +365,7 @@ export class IdentityStore {
     this.#mapVotes = text;
   }
 
-  /** Stores the addresses of members that have moved. Earlier releases ignore the entry, so it needs no new format. */
+  /** Stores the new addresses of members that have moved. Earlier releases ignore this entry, so the format is unchanged. */
   savePeerAddresses(text: string): Promise<void> {
     return this.#commit.write(putText(this.#crc32, 'peer-addresses', text), { sync: true });
   }
@@ -390,7 +390,7 @@ export class IdentityStore {
     if (micros > this.#storedMark) this.#storedMark = micros;
   }
 
-  /** The latest durable clock watermark. Peers remember it, because the store can never legitimately report a lower one. */
+  /** The latest durable clock watermark. Peers remember this value, and treat a lower one as evidence of a rollback. */
   get storedMark(): number {
     return this.#storedMark;
   }
@@ -416,7 +416,7 @@ export class IdentityStore {
     await this.#commit.stop(error, put(this.#crc32, 'ended-clean', Uint8Array.of(0)));
   }
 
-  /** Records that this run may send dots before they are fsynced. Must resolve before the first such dot is sent. */
+  /** Records that this process may send dots to peers before fsyncing them. Await this before sending the first such dot. */
   markBufferedDots(): Promise<void> {
     this.#bufferedDots ??= this.#commit.write(put(this.#crc32, 'buffered-dots', Uint8Array.of(1)), {
       sync: true,

@@ -74,7 +74,7 @@ export class PromiseStore {
     return highest;
   }
 
-  /** Returns the in-flight write of the latest promise, or `undefined` if it is durable. The write rejects with EngineError. */
+  /** Returns the latest Paxos promise's in-flight write, which may reject with EngineError, or `undefined` if there is none. */
   storing(place: KeyPartition): Promise<void> | undefined {
     return this.#held.get(place)?.storing;
   }

@@ -1,6 +1,6 @@
 /**
- * The tombstone index, which records when each tombstone or expiring record arrived, as measured by this store's running time. It
- * also tracks garbage collection for each partition. These formats must not change:
+ * The tombstone index, which records when each tombstone or expiring record arrived. Arrival times are measured in this store's
+ * total uptime. The index also tracks garbage collection for each partition. These formats must not change:
  *   0x05, partition (2 bytes, big-endian), record key -> arrival time (8 bytes), record digest (8 bytes)
  *   0x06, partition -> watermark below which hints are rejected (8 bytes), `diedMicros` (8 bytes, absent before 0.1.0)
  *
@@ -45,7 +45,7 @@ export async function openTombstoneStore(deps: Required<StoreDependencies>): Pro
 
 /** The progress of garbage collection in a partition. */
 export interface Collected {
-  /** A hint that carries a lower watermark than this may be older than the records that were collected. */
+  /** The minimum watermark for hints. A hint with a lower watermark may predate records that have been garbage-collected. */
   readonly mark: number;
   /** An upper bound on the hybrid time at which the collected records were deleted or expired. */
   readonly diedMicros: number;

@@ -23,7 +23,7 @@ export interface TreeStoreDependencies {
 /** The stored trees of one partition, in ascending order of replication factor. */
 export interface StoredTrees {
   readonly partition: PartitionId;
-  /** `undefined` if the entry is corrupt, has another format or was built under different rules. */
+  /** `undefined` if the entry is corrupt, is in another format, or used different rules to assign records to trees. */
   readonly trees: readonly PartitionTree[] | undefined;
 }
 
@@ -42,7 +42,7 @@ export class TreeStore {
     this.#deps = deps;
   }
 
-  /** Yields all stored entries, omitting trees built under rules other than `rules` (8 bytes). Throws EngineError. */
+  /** Yields all stored entries. Trees are omitted if their stored 8-byte digest doesn't match `rules`. Throws EngineError. */
   async *entries(rules: Uint8Array): AsyncIterable<StoredTrees> {
     for await (const [key, value] of this.#deps.engine.entries(allTrees)) {
       const partition = partitionId(((key[1] as number) << 8) | (key[2] as number));

@@ -38,7 +38,7 @@ type Lsm = StorageEngine & Required<Pick<StorageEngine, 'blocks' | 'removeRange'
 
 const usualValueBytesMin = 4 * 1024;
 const usualFileBytesMax = 64 * 1024 * 1024;
-/** `blocks` ends a block as soon as its values add up to this size. */
+/** The `blocks` method starts a new block once the values in the current block reach this total size. */
 const blockBytes = 256 * 1024;
 const pollIntervalMs = 60_000;
 const allKeys: KeyRange = { from: new Uint8Array(0), to: Uint8Array.of(0xff) };
@@ -186,7 +186,7 @@ class LargeValueEngine implements StorageEngine {
     }
   }
 
-  /** Resolves pointers to values. The values may be large, so one block may become several. */
+  /** Replaces each pointer with the value that it points to. The values may be large, so the block may be split into several. */
   *#resolvedBlocks(at: number, entries: readonly Entry[]): Iterable<readonly EntryBlock[]> {
     let resolved: Entry[] = [];
     let bytes = 0;

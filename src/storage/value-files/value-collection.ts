@@ -17,7 +17,7 @@ export interface ValueCollectionDependencies {
   readonly fileBytesMax: number;
   /** Returns true if the key still points to this value. */
   readonly isCurrent: (found: FoundValue) => boolean;
-  /** Scans the whole LSM for the live values of a file. This is slow. */
+  /** Finds a file's live values by scanning the whole LSM. This is slow. */
   readonly currentIn: (file: number) => Promise<readonly FoundValue[]>;
   /** Updates each key's pointer, unless the key has changed in the meantime. */
   readonly move: (moves: readonly ValueMove[]) => Promise<void>;

@@ -33,7 +33,7 @@ export class BrokenFileError extends Error {
 
 /** The maximum number of files to keep open for reading. */
 const openMax = 256;
-/** The read sizes for a scan: `many` for small values and `one` for large values. Both exceed the maximum key length. */
+/** The buffer sizes for scanning a file: `many` if its values are small, and `one` if they are large. Both fit the longest key. */
 const windowBytes = { many: 128 * 1024, one: 4 * 1024 };
 const suffix = '.values';
 
@@ -41,7 +41,7 @@ export class ValueFiles {
   readonly #folder: string;
   readonly #fileBytesMax: number;
   readonly #sizes: Map<number, number>;
-  /** The read descriptors by file number, oldest first. */
+  /** The file descriptors that are open for reading, keyed by file number, oldest first. */
   readonly #open = new Map<number, number>();
   #current: CurrentFile | undefined;
   #lastAppend: Promise<unknown> = Promise.resolve();
@@ -165,7 +165,7 @@ export class ValueFiles {
         if (values.length > 0) yield values;
         if (end === offset || end > size)
           throw new BrokenFileError(`${this.#pathOf(file)} has no entry at ${end}`);
-        // The next values probably have a similar size.
+        // Choose the next read size on the assumption that the following values are about as large as these.
         length = end - offset < windowBytes.many / 2 ? windowBytes.many : windowBytes.one;
         offset = end;
       }
@@ -193,7 +193,7 @@ export class ValueFiles {
   }
 }
 
-/** Returns the entries whose keys are in `window`, which was read at `offset`. `end` is the offset of the next entry. */
+/** Parses the entries whose keys fit in `window`, a buffer read at file position `offset`. `end` is the next entry's position. */
 function valuesAt(
   window: Buffer,
   file: number,

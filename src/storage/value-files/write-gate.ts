@@ -18,7 +18,7 @@ export class WriteGate {
     }
   }
 
-  /** Runs a removal, which may take a long time. While `alone` is waiting for a removal to finish, other writers can still run. */
+  /** Runs a removal, which may be slow. An exclusive task (`alone`) waits for removals without blocking other writers. */
   async remove(task: () => Promise<void>): Promise<void> {
     while (this.#alone !== undefined) await this.#alone;
     this.#removing++;

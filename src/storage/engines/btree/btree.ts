@@ -30,7 +30,7 @@ import { checkBtreeFile } from './btree-check.ts';
  * The size of the memory map. It uses only address space, and the file grows as needed. A fixed size avoids remapping during reads.
  */
 const mapBytes = 2 ** 40;
-/** LMDB's limit with 4-KiB pages. Kindred's keys have at most 3 + 64 + 1 + 1,024 bytes. */
+/** LMDB's maximum key length with 4 KiB pages. Kindred's keys are at most 3 + 64 + 1 + 1,024 bytes long. */
 const keyLengthMax = 1978;
 
 /** The number of entries and ranges to read before yielding to other work. */

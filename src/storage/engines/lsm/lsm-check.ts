@@ -35,9 +35,9 @@ export async function checkLsmFiles(
     manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
-  // The log that the manifest names must exist, because LevelDB deletes a log only after the manifest names a newer one. This check
-  // also shows why a manifest is torn. If the log exists, the process crashed while appending to the manifest. If the log is gone,
-  // the manifest has lost an entry.
+  // The log that the manifest refers to must exist, because LevelDB deletes a log only after the manifest refers to a newer one. If
+  // the manifest is torn, this check also distinguishes a crash from corruption. If the log exists, the process merely crashed
+  // while appending to the manifest. If the log is missing, the manifest has lost an entry.
   const logNames = [...names].filter(
     (name) => name.endsWith('.log') && Number.parseInt(name, 10) >= live.logNumber,
   );

@@ -39,8 +39,8 @@ export function readLog(bytes: Uint8Array): LogFile {
   while (at < bytes.length) {
     const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
     if (blockEnd - at < headerLength) {
-      // Leftover bytes at the end of a block that can't hold a header are padding. If the file ends mid-block, they are a torn
-      // header.
+      // If the end of a block is too short for a header, the remaining bytes are padding. But if the file ends partway through the
+      // block, those bytes are a partially written header.
       if (blockEnd === bytes.length && blockEnd % blockLength !== 0) return { state: 'torn', end, entries };
       at = blockEnd;
       continue;
@@ -80,7 +80,10 @@ function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | 
   return maskedCrc32c(bytes, at + 6, payloadEnd) === stored ? payloadEnd : undefined;
 }
 
-/** The log is torn if no intact fragment follows the bad one. Every offset is tried, because the length field may be corrupt. */
+/**
+ * Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. The search for one tries every
+ * offset, because the bad fragment's length field may be corrupt.
+ */
 function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged' {
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {
     const blockEnd = Math.min(bytes.length, probe - (probe % blockLength) + blockLength);

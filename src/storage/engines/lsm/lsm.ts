@@ -49,10 +49,13 @@ const noValue = new Uint8Array(0);
 /** The limit on concurrent range removals. Each occupies one of libuv's threads (four by default), which writes also need. */
 const removalsMax = 2;
 
-/** The maximum number of compaction requests per flush. A request can fail to start a new log if it is queued behind two writes. */
+/**
+ * The maximum number of compaction requests per flush. Retries are needed because LevelDB may not start a new log if the request is
+ * queued behind two writes.
+ */
 const flushAttemptsMax = 50;
 
-/** A key that sorts after all real keys. Every flush writes a deletion of this key, so a table's key range may include it. */
+/** A dummy key that sorts after all real keys. Every flush deletes this key, so it may appear in a table's key range. */
 const unusedKey = Uint8Array.of(0xff);
 /** Sorts after `unusedKey`, so no table contains it. */
 const beyondTables = Uint8Array.of(0xff, 0xff);
@@ -210,7 +213,9 @@ class LsmEngine implements StorageEngine {
     }
   }
 
-  /** Uses one iterator for all ranges. The entries between two ranges are read or skipped, whichever costs less. */
+  /**
+   * Uses one iterator for all ranges. It either reads through the gap between two ranges or seeks past it, whichever is cheaper.
+   */
   async *blocks(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]> {
     this.#state.check();
     const [first, last] = [ranges[0], ranges.at(-1)];
@@ -269,8 +274,8 @@ class LsmEngine implements StorageEngine {
   /** Forces LevelDB to write its memtables to tables. */
   async #writeTables(): Promise<void> {
     const before = Math.max(...(await logNumbers(this.#folder)));
-    // LevelDB doesn't report whether a compaction ran. It always starts a new log before flushing the memtable, so check for that
-    // log.
+    // LevelDB doesn't report whether the compaction ran. However, LevelDB always starts a new log before it flushes the memtable,
+    // so retry until a new log appears.
     for (let attempt = 1; Math.max(...(await logNumbers(this.#folder))) <= before; attempt++) {
       if (attempt > flushAttemptsMax)
         throw new Error('LevelDB could not start a new log (the disk is full or too many files are open)');
@@ -296,7 +301,7 @@ class LsmEngine implements StorageEngine {
 
 type Entry = readonly [Uint8Array, Uint8Array];
 
-/** Distributes entries among the ranges, starting at index `at`. `next` is the first range that may have more entries. */
+/** Splits a page of entries by range, starting with `ranges[at]`. `next` is the first range that may have more entries. */
 function divided(
   page: readonly Entry[],
   ranges: readonly KeyRange[],
