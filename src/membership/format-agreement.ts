@@ -50,7 +50,7 @@ export interface FormatAgreementDependencies {
 export interface FormatAgreementOptions {
   /** The generation that this process reports in its handshake. */
   readonly generation: number;
-  /** Makes the node switch to this format even if nothing needs it. Tests use it to simulate another release. */
+  /** Makes the node switch to this format even if no feature needs it. Tests use this option to simulate another release. */
   readonly forcedFormat?: number | undefined;
 }
 
@@ -66,7 +66,7 @@ export class FormatAgreement {
     this.#stored = deps.identity.format;
   }
 
-  /** Announces this node's format, and reconsiders it after every event that may allow a switch. */
+  /** Announces this node's format, and subscribes to the events that may make a format upgrade possible. */
   start(): void {
     const { identity, peers, gossip, closing, onDemand } = this.#deps;
     const consider = (): void => {
@@ -78,7 +78,7 @@ export class FormatAgreement {
     identity.onFormatStored((format) => {
       this.#stored = format;
       this.#tell();
-      // A new cluster map may have raised the format.
+      // Check again, because a new cluster map may have upgraded the store's format.
       consider();
     });
     this.#tell();
@@ -99,15 +99,13 @@ export class FormatAgreement {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
 
-  /**
-   * Raises this store's format to that of a newly accepted peer, because the peer may already be sending records in that format.
-   */
+  /** Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format. */
   greeted(peer: Hello): void {
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
   }
 
-  /** Raises the format if the state of the other members allows it. */
+  /** Upgrades the storage format if the other members are ready for it. */
   consider(): void {
     const { identity, layout } = this.#deps;
     const reads = this.#target();
@@ -135,7 +133,7 @@ export class FormatAgreement {
     return this.#options.forcedFormat ?? targetFormat(identity.format, optional, othersRead);
   }
 
-  /** Marks an optional format as wanted on this node if the given member's store already has that format. */
+  /** If the given member's store already uses an optional format, requests that format for this node too. */
   #follow(node: string): void {
     const { closing, onDemand } = this.#deps;
     const format = Number(this.#newsOf(node)?.split(' ')[0] ?? firstFormat);
@@ -166,7 +164,7 @@ export class FormatAgreement {
   #formatsOf(node: string): StorageFormats | undefined {
     const handshake = this.#deps.peers.processOf(node);
     if (handshake === undefined) return undefined;
-    // Take the store's format from gossip, which reports it only after it is saved to disk. A handshake may report it earlier.
+    // Read the store's format from gossip, which reports it only once it's on disk. A handshake may report an unsaved format.
     return { reads: newestFormatOf(handshake), holds: formatIn(this.#newsOf(node), handshake.generation) };
   }
 
@@ -188,7 +186,7 @@ export class FormatAgreement {
     this.#deps.log.error({ error }, 'failed to save the storage format');
 
   #tell(): void {
-    // A missing entry means the first format, so there is nothing to announce.
+    // Peers assume the first format if there is no gossip entry, so that format needn't be announced.
     if (Math.max(this.#target(), this.#stored) <= firstFormat) return;
     this.#deps.gossip.state.set(
       formatEntry,

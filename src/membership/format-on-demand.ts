@@ -21,7 +21,7 @@ export interface FormatNegotiationView {
   obstacles(): readonly string[];
 }
 
-/** The time limit for the other members to learn of the switch through gossip and follow it. */
+/** How long a request waits for the other members to learn of the format switch through gossip and switch too. */
 const agreementMsMax = 5_000;
 
 export class FormatOnDemand {
@@ -41,8 +41,8 @@ export class FormatOnDemand {
   }
 
   /**
-   * True if a request is waiting for the format, or if another member's store already has the format. A request stops counting once
-   * it is rejected, so a failed request can't trigger a later upgrade.
+   * True if a request is waiting for the format, or if another member's store already has the format. Rejected requests don't
+   * count, so a failed request can't trigger an upgrade later.
    */
   get isWanted(): boolean {
     return this.#isTaken || this.#waiting.size > 0;
@@ -53,7 +53,7 @@ export class FormatOnDemand {
     return this.#deps.writable() >= this.#deps.format;
   }
 
-  /** Called once the other members are known. */
+  /** Connects this format to the negotiation. Called once the other members are known. */
   follow(outlook: FormatNegotiationView): void {
     this.#outlook = outlook;
   }

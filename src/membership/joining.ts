@@ -31,7 +31,7 @@ export class Joining {
     this.#deps = dependencies;
   }
 
-  /** Starts waiting for `judges`. If there are none, waits up to `waitMs` for `peers`. */
+  /** Starts waiting for approval from `judges`. If no approval is needed, waits up to `waitMs` for `peers` to respond. */
   begin(peers: Iterable<string>, waitMs: number): void {
     const { env, log, judges, assessment } = this.#deps;
     for (const node of judges.size > 0 ? judges : peers) this.#awaited.add(node);
@@ -67,7 +67,8 @@ export class Joining {
   }
 
   /**
-   * Stops waiting for a node that has left. If that node had to approve the store, waits for the members in `notAccepted` instead.
+   * Stops waiting for a node that has left the cluster. If its approval was required, the members in `notAccepted` must approve the
+   * store instead.
    */
   left(node: NodeId, notAccepted: readonly NodeId[]): void {
     if (!this.#awaited.has(node)) return;

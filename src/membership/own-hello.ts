@@ -41,7 +41,7 @@ export function ownHello(
       openedAtMark: identity.openedAtMark,
       formerReplicaId: identity.former?.replicaId ?? 0,
       formerMark: identity.former?.mark ?? 0,
-      // Map version 1 is omitted, so that the handshake looks exactly like that of an older release.
+      // Send map version 1 as 0, which isn't encoded, so that the handshake is identical to an older release's.
       mapNumber: layout.version === 1 ? 0 : layout.version,
       address,
       layoutDigest: digests().withoutAddresses,

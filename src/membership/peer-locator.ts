@@ -30,11 +30,11 @@ export interface PeerLocatorDependencies {
   readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly hello: () => Hello;
-  /** Called for a node that responds at a known address, but is not a member. It may have a newer cluster map. */
+  /** Called when a nonmember responds at a known address. That node may have a newer cluster map. */
   readonly onMismatch: (hello: Hello) => void;
   /** Returns the replica ID of the member's last known store. */
   readonly lastStoreOf: (node: string) => number | undefined;
-  /** Keeps the addresses of moved members across restarts. */
+  /** Persists the new addresses of members that have moved. */
   readonly identity: Pick<IdentityStore, 'peerAddresses' | 'savePeerAddresses'>;
 }
 
@@ -50,8 +50,8 @@ type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
 /** The delay between two probes of one address. */
 const retryMs = 1_000;
 /**
- * How long the duplicate ID alarm stays active after a duplicate process is rejected. That process reconnects at shorter intervals
- * than this, so the alarm lasts for as long as the process runs.
+ * How long the duplicate ID alarm stays active after a duplicate process is rejected. The duplicate retries more often than this,
+ * so the alarm stays active until the duplicate is stopped.
  */
 const duplicateAlarmMs = 10_000;
 
@@ -61,7 +61,7 @@ export class PeerLocator {
   readonly #configured: ReadonlyMap<string, MemberAddress>;
   readonly #seeds: readonly Endpoint[];
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
-  /** For each member, the last address that it announced that differed from the address this node was using for it. */
+  /** The last alternative address that each member announced. An alternative address is one that this node wasn't using. */
   readonly #announced = new Map<string, MemberAddress>();
   /** For each endpoint, a function that cancels the probe in flight or the delay before the next probe. */
   readonly #probes = new Map<string, () => void>();
@@ -69,7 +69,7 @@ export class PeerLocator {
   #saved: string;
   #isRunning = false;
 
-  /** Applies the saved addresses to the layout. */
+  /** Restores the persisted member addresses into the cluster layout. */
   constructor(dependencies: PeerLocatorDependencies, view: PeerView, config: Config) {
     this.#deps = dependencies;
     this.#view = view;
@@ -147,12 +147,12 @@ export class PeerLocator {
     );
   }
 
-  /** Probes the member's other candidate addresses. Must be called when the member's state or a source of addresses changes. */
+  /** Probes the member's other candidate addresses. Must be called when the member's state or its candidate addresses change. */
   search(node: string): void {
     const { layout } = this.#deps;
     if (!this.#isRunning || !layout.isMember(node) || node === layout.self.id) return;
     const process = this.#view.processOf(node);
-    // A member that is up may still have a new client port, or a new name for the same machine.
+    // Even a member that is up may have changed its client port or host name.
     const candidates = process === undefined ? this.#candidatesOf(node) : [decodeAddress(process.address)];
     const current = layout.member(node);
     for (const address of candidates) {
@@ -197,7 +197,7 @@ export class PeerLocator {
     this.#probes.set(name, cancel);
   }
 
-  /** Handles a response from an endpoint, which may come from a different node than expected. */
+  /** Handles a probe response. The node at the endpoint may not be the expected one. */
   #found(hello: Hello, endpoint: Endpoint): void {
     const { layout, log, onMismatch } = this.#deps;
     const { nodeId: node } = hello;

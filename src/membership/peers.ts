@@ -44,9 +44,9 @@ const envelopeBytes = 64 * 1024;
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
-/** How many heartbeat intervals a starting node waits for its peers. This is enough for a handshake and barely delays startup. */
+/** How many heartbeat intervals a starting node waits for its peers. Two allow for a handshake without slowing startup much. */
 const joinIntervals = 2;
-/** How long a former member stays connected. During this time, its calls fail with a stale map error, so it fetches the new map. */
+/** How long a removed member stays connected. Its calls fail with a stale map error, which prompts it to fetch the new map. */
 const formerMemberGraceMs = 10_000;
 
 interface Links {
@@ -146,7 +146,7 @@ export class Peers {
     layout.onRelocation(() => this.#membersChanged());
     layout.onChange((map, before) => {
       this.#membersChanged();
-      // Peers that rejected the previous handshake may accept the new one.
+      // This node's handshake has changed, so retry any peers that rejected the old one.
       if (map.origin !== before.origin) for (const { id } of layout.others) this.#isThere(id);
     });
   }
@@ -257,7 +257,7 @@ export class Peers {
     return () => this.#onViewChange.delete(listener);
   }
 
-  /** The incarnation with which this node last refuted a suspicion, or 0 if it never has. */
+  /** The incarnation number that this node last announced to refute a suspicion, or 0 if it has never refuted one. */
   get incarnation(): number {
     return this.#detector.incarnation;
   }
@@ -326,7 +326,7 @@ export class Peers {
     for (const listener of [...this.#onViewChange]) listener();
   }
 
-  /** Resets the backoff of all channels to a peer, after a connection in either direction has shown that it's reachable. */
+  /** Resets the backoff on all channels to a peer once an incoming or outgoing connection shows that the peer is reachable. */
   #isThere(node: NodeId): void {
     const links = this.#links.get(node);
     links?.data.redial();

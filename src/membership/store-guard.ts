@@ -16,7 +16,7 @@ export interface StoreGuardDependencies {
   readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
-  /** Records a peer's store. Returns a rejection reason if that store has missed deletions that were garbage-collected. */
+  /** Records a peer's store. Returns a rejection reason if it missed deletions whose tombstones have been garbage-collected. */
   readonly exchangeLog: { greeted(node: NodeId, store: Hello): string | undefined };
   /** Fetches a peer's newer cluster map. */
   readonly learnFrom: (node: NodeId) => Promise<void> | undefined;
@@ -24,7 +24,7 @@ export interface StoreGuardDependencies {
   readonly onValidStore: (peer: Hello) => void;
 }
 
-/** Starts checking each new cluster map, and returns the handlers for the handshake. */
+/** Starts validating this node's store against each new cluster map. Returns the handlers that validate stores in handshakes. */
 export function guardStore(
   deps: StoreGuardDependencies,
 ): Pick<HeartbeatsDependencies, 'outdated' | 'onSetBack' | 'onOutdated'> {

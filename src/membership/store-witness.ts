@@ -10,11 +10,11 @@
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
 interface Heard {
-  /** The greatest watermark that any process of this store has sent. */
+  /** The highest watermark that has been reported for this store. */
   greatest: number;
   /**
-   * The result of the rollback check for each process, by generation. Each process is checked only once, because a repeated check
-   * would compare its startup watermark with the higher watermarks that have arrived since.
+   * The result of the rollback check for each process, by generation. Each process is checked only once. A second check would
+   * compare the process's startup watermark with its own later watermarks, and falsely report a rollback.
    */
   readonly verdicts: Map<number, string | undefined>;
 }
@@ -31,7 +31,7 @@ export class StoreWitness {
   readonly #stores = new Map<number, Heard>();
 
   /**
-   * Restores a peer's watermark that this node saw before this node restarted. The peer process that sent the watermark is exempt
+   * Restores a peer watermark that was recorded before this node restarted. The peer process that reported the watermark is exempt
    * from the rollback check.
    */
   remember(replicaId: number, generation: number, mark: number): void {

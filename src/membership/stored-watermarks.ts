@@ -17,8 +17,8 @@ export class StoredMarks {
   readonly #heard = new Map<string, Heard>();
 
   /**
-   * Records a watermark from a heartbeat response. The response comes from the node's address, so it replaces any watermark from a
-   * different store. If the sender has since died, responses from the node's next process will correct the entry.
+   * Records a watermark from a heartbeat response. Whichever process responds at the node's address is taken to be current, so its
+   * watermark replaces one from a different store. If that process has since died, responses from its successor correct the entry.
    */
   answered(process: Process & { readonly nodeId: string }, mark: number): void {
     const heard = this.#heard.get(process.nodeId);

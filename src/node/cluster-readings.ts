@@ -92,7 +92,7 @@ export async function hintAgesMs({
   const ages = new Map<NodeId, number>();
   for (const target of store.hints.targets().keys()) {
     for (const place of await store.hints.oldest(target, undefined, placesMax)) {
-      // An index entry can outlive its hint. Hints from older releases have no creation time.
+      // Skip index entries whose hint is gone, and hints from older releases, which have no creation time.
       if (
         place.keptAtMicros === 0 ||
         store.hints.get(target, place.recordKey)?.keptAtMicros !== place.keptAtMicros

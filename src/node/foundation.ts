@@ -23,7 +23,7 @@ export interface Foundation {
    * Hashes record keys. It caches the last result, because the local replica hashes the same key right after the coordinator does.
    */
   readonly keyHash64: Hash64;
-  /** Counts the client requests in flight, across all parts that accept requests. */
+  /** Counts the client requests in flight across all components that accept requests. */
   readonly admission: Admission;
   /** Throttles background work while the node is busy. */
   readonly background: BackgroundWork;

@@ -30,7 +30,7 @@ import { requireMember } from './stored-map.ts';
 const seedsResponseMs = 3_000;
 
 export interface JoinedCluster {
-  /** The configuration with the members and buckets of the cluster. */
+  /** The node's configuration, with the members and buckets taken from the cluster. */
   readonly config: Config;
   /**
    * The value for `NodeOverrides.joined`. It's absent if this node is a founding member and can't reach any other member. The node
@@ -128,7 +128,7 @@ interface Stored {
 function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster | undefined {
   if (map !== undefined) return { config: underMap(config, map), joined: map };
   const { founding } = config;
-  // A configuration that lists no other members may belong to a joining node, so it doesn't describe the cluster.
+  // If the configuration lists only this node, it may have been written for joining, and can't be assumed to describe the cluster.
   const isWhole = founding !== undefined && founding.members.length > 1;
   return hasServed && isWhole ? { config: { ...config, ...founding } } : undefined;
 }
@@ -144,8 +144,8 @@ function heardOf(config: Config, { map, hasServed }: Stored, joined: ClusterMap)
 }
 
 /**
- * Asks the seeds for a newer map that this member may have missed. The node starts even if no seed responds. If it waited for a
- * response, all nodes would wait for each other after a full cluster shutdown.
+ * Asks the seeds for a newer map that this member may have missed. The node starts even if no seed responds. Otherwise, the nodes
+ * would all wait for each other when restarting after a full cluster shutdown.
  */
 async function askSeeds(
   dependencies: { readonly env: Env; readonly network: Network },
@@ -184,7 +184,7 @@ function withOwnAddress(config: Config, members: readonly MapMember[]): readonly
   return membersAt(members, ({ id }) => (id === config.node ? ownMember(config) : undefined));
 }
 
-/** Reads the data directory. A directory has no map if it's new or if the cluster has never changed. */
+/** Reads the stored cluster map. There is none if the data directory is new or the cluster still uses its initial map. */
 async function readStored({ storage }: Config, openEngine: OpenEngine | undefined): Promise<Stored> {
   if (storage.engine === 'memory' || (openEngine === undefined && !existsSync(storage.path)))
     return { hasServed: false };

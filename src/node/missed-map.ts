@@ -22,8 +22,8 @@ export async function followMissedMap(
   learnFrom: LearnFrom,
 ): Promise<void> {
   if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
-  // If this node knows of no other members, skip the fetch and stop. Otherwise, it would acknowledge writes without replicating
-  // them.
+  // If this node knows of no other members, it skips the fetch and shuts down. If it kept running, it would acknowledge writes
+  // without replicating them.
   if (layout.others.length > 0) {
     const address = decodeAddress(caller.address);
     const learning = layout.others.map(({ id }) => learnFrom(id));

@@ -1,4 +1,4 @@
-/** A node's view of itself and the cluster, for the topology, the status and the gauges. */
+/** A node's view of itself and the cluster, as reported in the topology, the status output and the metrics. */
 
 import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
 import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';

@@ -1,6 +1,6 @@
 /**
- * Starts and stops the parts that wiring.ts has connected. Time, randomness, disk and network can be passed in, so the simulator
- * runs this same class.
+ * Starts and stops the components that wiring.ts builds. The clock, random source, disk and network are injectable, so the
+ * simulator can run this same class.
  */
 
 import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
@@ -54,8 +54,8 @@ export class Node {
     const { layout } = parts;
     layout.onChange((map, before) => {
       const { id } = layout.self;
-      // This is a clean removal. If the node is removed before transferring all its data, membership/store-guard.ts stops the store
-      // with an error.
+      // Resolve only for a graceful removal. If the node is removed before it has transferred all its data,
+      // membership/store-guard.ts stops the store with an error.
       if (!layout.isMember(id) && hasTransferredAllData(id, map, before)) this.#removed.resolve();
     });
   }
@@ -85,7 +85,8 @@ export class Node {
       { metrics: { text: () => metrics.text(endOfTick) }, readiness, gate: security?.http },
       { host: config.listen.host, port: layout.self.httpPort },
     );
-    // If the port is in use, this node is probably already running. Opening the store then fails with a clearer error.
+    // Ignore the error for now. If the port is in use, the node is probably already running, and opening the store fails with a
+    // clearer error.
     http.catch(() => {});
     let parts: NodeParts;
     try {

@@ -81,7 +81,7 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
   }
 }
 
-/** Adapts the store's identity for the replica. */
+/** Wraps the store's identity in the `Identity` interface that the replica uses. */
 export function identityOf(store: DataStore, env: Env): Identity {
   const { identity } = store;
   const { epochs } = identity;

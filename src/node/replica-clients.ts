@@ -6,7 +6,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 
-/** Caches one client per node. A new map or a moved member may replace links, so either event clears the cache. */
+/** Caches one client per node. The cache is cleared when the map or a member's address changes, because links may be replaced. */
 export function replicaClients(
   layout: Pick<ClusterLayout, 'onChange' | 'onRelocation'>,
   local: ReplicaClient,

@@ -15,7 +15,7 @@ import { Gate, type GateOptions } from '../tls/gate.ts';
 
 export interface SecurePorts {
   readonly certificates: Certificates;
-  /** The gates of the three ports. A gate is `undefined` if its port accepts plaintext from any caller. */
+  /** Each port has a gate that enforces its TLS requirements. The gate is `undefined` if TLS is off for that port. */
   readonly clients: Gate | undefined;
   readonly http: Gate | undefined;
   readonly peers: PeerSockets | undefined;
@@ -65,7 +65,7 @@ export function securePorts(
   );
   metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);
   const bounds = {
-    // Unfinished handshakes must not use up all connections.
+    // Limit pending TLS handshakes so that they can't exhaust the connection limit.
     handshakesMax: Math.min(limits.handshakesMax, Math.ceil(limits.connectionsMax / 2)),
     handshakeMsMax: limits.handshakeMsMax,
   };
@@ -92,7 +92,7 @@ export function securePorts(
             certificates: clientCertificates,
             protocol: 'http/1.1',
             servesUnauthenticated: true,
-            // This port allows only a few connections, and health probes must always be able to connect.
+            // Use a lower limit, because this port allows few connections and health probes must always be able to connect.
             handshakesMax: httpConnectionsMax / 2,
           }),
     peers:
@@ -118,7 +118,7 @@ export function securePorts(
   };
 }
 
-/** The advice in each port's error messages. */
+/** The troubleshooting advice that is included in each port's error messages. */
 const advice = {
   client: {
     plainText: "connect with TLS and trust the cluster's CA (kindred --ca ca.crt)",

@@ -8,7 +8,7 @@ export class ServiceRunner {
   readonly #watermark: WatermarkWriter;
   /** The services that keep running while the client port drains, because requests in flight may need them. */
   readonly #dataServices: readonly BackgroundService[];
-  /** The services that stop first, so that no client waits for work that this node won't finish. */
+  /** The services that stop before the drain, so that clients don't wait for work that this node won't finish. */
   readonly #controlServices: readonly BackgroundService[];
 
   constructor(parts: NodeParts) {
@@ -41,7 +41,9 @@ export class ServiceRunner {
     await this.#watermark.save();
   }
 
-  /** Stops the services, and calls `drain` to finish the clients' requests. Once this resolves, it's safe to close the store. */
+  /**
+   * Stops the services, and calls `drain` to finish in-flight client requests. Once this resolves, it's safe to close the store.
+   */
   async stop(drain: () => Promise<void>): Promise<void> {
     const stopping = this.#controlServices.map((service) => service.stop());
     await drain();

@@ -15,8 +15,8 @@ import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Foundation } from './foundation.ts';
 
 /**
- * Adopts the map in the store, or the one that the node received when it joined. Rejects with EngineError, or with IdentityError if
- * the node is no longer a member.
+ * Adopts the stored cluster map, or the map that the node received when it joined. Rejects with EngineError, or with IdentityError
+ * if the node is no longer a member.
  */
 export async function adoptStoredMap(
   { layout, log }: Foundation,
@@ -45,7 +45,7 @@ export async function adoptStoredMap(
   // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;
   const { buckets } = map.present;
-  // Don't compare addresses, because the node still uses the addresses in its configuration to find members.
+  // Leave addresses out of the comparison. The configured addresses aren't ignored: the node still uses them to find members.
   const members = membersAt(map.present.members, ({ id }) =>
     config.members.find((member) => member.id === id),
   );

@@ -81,7 +81,7 @@ export class Acceptor {
     return reply(true, own());
   }
 
-  /** The accepted handshake of a stream, or `undefined` before the handshake and after the stream has closed. */
+  /** Returns the caller's handshake, or `undefined` if it hasn't been accepted yet or the stream has closed. */
   callerOn(stream: FrameStream): Hello | undefined {
     return this.#streams.get(stream)?.caller;
   }

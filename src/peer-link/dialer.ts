@@ -38,7 +38,7 @@ export type DisconnectReason =
   | 'silent' // The peer didn't respond in time.
   | 'closed'; // This node closed the link.
 
-/** How an attempt or an established connection ended. */
+/** Describes why a connection attempt failed or an established connection ended. */
 export interface Disconnect {
   readonly reason: DisconnectReason;
   readonly message: string;
@@ -48,7 +48,7 @@ export interface Disconnect {
   readonly isGraceful?: boolean;
 }
 
-/** The part of a connection that differs between channels. */
+/** The channel-specific behavior of a connection. */
 export interface DialedChannel<Response> {
   /** Returns the first frame of a new stream, which must carry `hello`. */
   firstFrame(hello: Hello): Uint8Array;
@@ -60,7 +60,7 @@ export interface DialedChannel<Response> {
   opened(peer: Hello, response: Response): void;
   /** Called with each later response. */
   received(response: Response, peer: Hello): void;
-  /** Called when an established stream accepts frames again. */
+  /** Called when backpressure clears and the stream can accept frames again. */
   drained?(): void;
   /** Called for every failed attempt and lost connection, after the next attempt has been scheduled. `close` doesn't call it. */
   ended(disconnect: Disconnect): void;
@@ -75,7 +75,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
   readonly #channel: DialedChannel<Response>;
   #stream: FrameStream | undefined;
   #peer: Hello | undefined;
-  /** The handshake timeout while there is a stream, and otherwise the timer for the next connection attempt. */
+  /** Times out the handshake if there is a stream. Otherwise, triggers the next connection attempt. */
   #timer: Timer | undefined;
   #isWritable = false;
   #isClosed = false;

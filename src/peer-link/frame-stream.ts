@@ -63,7 +63,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   #frameListener: ((frame: Uint8Array) => void) | undefined;
   /** The bytes that arrived before a listener was registered. Their size is bounded by the stream's flow control window. */
   #unread: Buffer[] | undefined = [];
-  /** If the stream ended while frames were still unread, this callback handles the end after those frames are delivered. */
+  /** The deferred end-of-stream handler. Set if the stream ended with unread frames, and called once they have been delivered. */
   #onceRead: (() => void) | undefined;
   /** The total size of the frames that are waiting for flow control or for the socket. */
   #pendingBytes = 0;
@@ -149,12 +149,12 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   }
 
   halfClosed(): void {
-    // The dialing side has finished. Send the queued frames before the status.
+    // The dialing side has finished sending. Flush the queued frames before sending the gRPC status.
     if (this.#end.goodbye !== 'none') this.#afterUnread(() => this.#endAfterQueued());
   }
 
   over(): void {
-    // `#breakOff` reports the error.
+    // If this side is aborting the stream, `#breakOff` reports the error.
     if (this.#breaking !== undefined) return;
     const reason = this.#end.reason();
     if (reason === undefined) this.#afterUnread(() => this.#finish(undefined));

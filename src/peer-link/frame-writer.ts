@@ -73,7 +73,8 @@ export class FrameWriter {
   }
 
   /**
-   * Prepends a tag and a length to the bytes from `at` to `end`. Even an empty field is written, because `oneof` members need that.
+   * Prepends a tag and a length to the bytes from `at` to `end`. The field is written even if it's empty, as `oneof` members
+   * require.
    */
   close(field: number, end: number): void {
     this.#varint(end - this.at);
@@ -81,7 +82,7 @@ export class FrameWriter {
   }
 
   finish(): Uint8Array {
-    // Writes before the start of a typed array are silently dropped, so the capacity must never be too small.
+    // A typed array silently ignores writes at negative offsets, so check that the buffer was large enough.
     assert(this.at >= 0, 'a frame must not exceed its computed size');
     const { buffer, byteOffset, byteLength } = this.#bytes;
     return new Uint8Array(buffer, byteOffset + this.at, byteLength - this.at);

@@ -77,7 +77,7 @@ const http2FrameBytesMax = 64 * 1024;
 const idleMs = 30_000;
 /** No buffering is allowed beyond each stream's flow control window. */
 const uploads = new UploadBudget(0);
-/** Flushes right after the current callback, because senders have already batched everything from this tick. */
+/** Flushes as soon as the current callback returns. Waiting longer wouldn't help, because senders already batch per tick. */
 const flushLater = (flush: () => void): void => process.nextTick(flush);
 
 export class GrpcNetwork implements Network {
@@ -288,7 +288,7 @@ function listening(
     server.once('error', decline);
     server.listen(address.port, address.host, () => {
       server.off('error', decline);
-      // Later errors concern individual connections, which report them separately.
+      // Ignore later server errors. They affect individual connections, and each connection reports its own errors.
       server.on('error', () => {});
       const bound = server.address();
       resolve(typeof bound === 'object' && bound !== null ? bound.port : address.port);

@@ -101,7 +101,7 @@ export interface ConfigurationOf {
 
 /**
  * Lists up to five differences between two canonical configurations as `path: value on node, value on node`, and counts the rest.
- * List elements are matched by `id` or `name`, so that one missing member is one difference.
+ * List elements are matched by `id` or `name`, so a missing member is reported as a single difference.
  */
 export function configurationDifferences(one: ConfigurationOf, other: ConfigurationOf): readonly string[] {
   const found: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Serves one peer's stream of calls. Dispatches each call to its handler, and batches the replies of one tick into one frame.
- * Memory use per peer is limited, and calls above the limit get OVERLOADED.
+ * Serves one peer's stream of calls. Dispatches each call to its handler, and batches all replies from the same tick into a frame.
+ * Memory use per peer is limited, and calls that would exceed the limit fail with OVERLOADED.
  */
 
 import { MalformedError } from '../core/binary.ts';
@@ -299,12 +299,12 @@ export class IncomingStream {
   }
 
   #reply(id: number, result: ReplyBody): void {
-    // The stream is closed, and the peer already considers the call lost.
+    // Drop the reply if the stream is closed. The peer already considers the call lost.
     if (this.#ended) return;
     let reply = result;
     let bytes = replyBytes(reply);
     const waiting = this.#replyBytesWaiting;
-    // A frame above the network's limit would break the stream and lose every other call in flight on it.
+    // Reject an oversized reply. It would exceed the frame limit, which would break the stream and fail every call in flight.
     if (bytes > this.#limits.replyBytesMax) {
       const message = `the reply is ${bytes} bytes, but the limit for a peer is ${this.#limits.replyBytesMax}`;
       reply = replicaError(ReplicaError_Kind.KIND_INVALID, message);

@@ -8,7 +8,7 @@ export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloT
   readonly channel?: 'data' | 'background';
   /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;
-  /** The maximum delay before later attempts. Default 5 s. A longer delay means fewer attempts but slower recovery. */
+  /** The maximum delay before subsequent attempts. Default 5 s. A longer delay means fewer attempts but slower recovery. */
   readonly backoffMsMax?: number;
   /** After a rejected handshake, the next attempt is delayed by 50% to 100% of this time. Default 5 s. */
   readonly rejectedRetryMs?: number;
@@ -43,11 +43,11 @@ export const linkDefaults: Required<Omit<PeerLinkOptions, keyof DialTarget | 'he
 };
 
 export interface PeerLinkDependencies extends DialerDependencies {
-  /** Returns the version of the cluster map by which this node places keys. */
+  /** Returns the version of the cluster map that this node uses to route keys. */
   readonly layoutVersion: () => number;
   /** Called whenever the peer reports a newer cluster map than this node's. */
   readonly onNewerMap?: (version: number) => void;
-  /** Called once for each distinct reason that one of the two nodes rejects the other. */
+  /** Called when either node rejects the other's handshake, once per distinct reason. */
   readonly onRejected?: (reason: string) => void;
   /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
   readonly checkStore?: (peer: Hello) => string | undefined;

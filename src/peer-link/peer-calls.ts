@@ -64,7 +64,7 @@ interface ReplyNames {
   followChanges: 'followedChanges';
 }
 
-/** The calls that every release serves. New calls don't belong in this list. */
+/** The calls that every release supports. Don't add new calls to this list. */
 export type OriginalCallName =
   | 'read'
   | 'merge'
@@ -330,7 +330,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       },
     },
     background: false,
-    // Wait until the peers have checked this store for a rollback, which would have erased some of its Paxos promises.
+    // Wait until the peers have confirmed that this store wasn't rolled back, because a rollback could erase Paxos promises.
     needsJoined: true,
   },
   leadKey: {

@@ -239,7 +239,7 @@ export class PeerLink {
     return undefined;
   }
 
-  /** Defers the callback to the end of the tick, because the caller of `call` is still sending to the other replicas. */
+  /** Defers the callback to the end of the tick, because the caller may still be sending to other replicas. */
   #fail(callback: (outcome: CallOutcome) => void, outcome: CallOutcome): void {
     this.#failed.push({ callback, outcome });
     if (this.#failed.length > 1) return;
@@ -260,7 +260,7 @@ export class PeerLink {
       this.#flush();
     };
     this.#env.timers.endOfTick(() => {
-      // Fault injection is safe here, because callers wait for a round trip anyway and the queue keeps its order.
+      // It's safe to inject a delay here, because callers wait for a round trip anyway and the queue preserves order.
       if (this.#env.rarePath('peer-flush-late')) this.#env.timers.endOfTick(flush);
       else flush();
     });
@@ -385,7 +385,7 @@ export class PeerLink {
     const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, hasStalled });
     if (verdict.kind === 'probe') {
       const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
-      // The result doesn't matter, because any reply ends the silence.
+      // Ignore the result, because any reply shows that the peer is responsive.
       this.call({ $case: 'find', value: nothing }, this.#options.silentMsMax, () => {});
     } else if (verdict.kind === 'silent') {
       const message = `no response from ${this.#dialer.address} for ${Math.round(verdict.silentMs)} ms`;
@@ -441,7 +441,7 @@ export class PeerLink {
   }
 }
 
-/** Returns the time left, but at least 1 ms. The peer treats 0 as expired, and that decision belongs to the local timer. */
+/** Returns the time left, but at least 1 ms. The peer treats 0 as expired, and expiring the call is the local timer's job. */
 function remainingMs(call: Call, nowMs: number): number {
   return Math.max(1, Math.min(timeoutMsMax, Math.floor(call.deadlineMs - nowMs)));
 }

@@ -8,7 +8,7 @@ import type { CallOutcome } from './call-outcome.ts';
 import { type CallBody, type CallName, type CallOf, peerCalls, type ReplyTo } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
 
-/** The reason that a request has no reply. `error` means that the peer returned an error. */
+/** The reason that a request failed. `error` means that the peer returned an error. */
 export type RequestFailure =
   | { readonly kind: 'error'; readonly error: ReplicaError }
   | Exclude<CallOutcome, { readonly kind: 'reply' }>;

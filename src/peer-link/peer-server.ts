@@ -33,7 +33,7 @@ export class PeerServer {
   readonly #acceptor: Acceptor;
   /** The streams that have completed the handshake, by node ID. */
   readonly #byNode = new Map<string, IncomingStream>();
-  /** For each node, the last process that was disconnected because a different process was responding at that node's address. */
+  /** For each node, the last process that was displaced, meaning disconnected in favor of the process at that node's address. */
   readonly #displaced = new Map<string, Hello>();
   readonly #isNewRejection = firstOccurrences(1_000);
 
@@ -69,7 +69,7 @@ export class PeerServer {
     });
   }
 
-  /** Disconnects the peers that are no longer acceptable after a change to this node's handshake or to the membership. */
+  /** Disconnects the peers that have become incompatible after a change to this node's handshake or to the membership. */
   recheck(): void {
     const { hello, isMember, admit } = this.#deps;
     const own = hello();

@@ -53,7 +53,7 @@ export function secureSockets(
       }),
     impostor(socket, id) {
       const caller = callerAt({ socket });
-      // There is no caller if the gate admitted a plaintext connection.
+      // `caller` is undefined for a plaintext connection, which has no certificate to check.
       return caller === undefined ? undefined : nodeNameProblem(caller, id, names);
     },
   };

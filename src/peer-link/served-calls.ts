@@ -24,7 +24,7 @@ export interface ServedLayout {
   readonly serving: number;
   /** The version of the newest map that this node has. */
   readonly newest: number;
-  /** Resolves when this node serves this map version or a later one. */
+  /** Resolves once this node is serving the given map version or a later one. */
   reached(number: number): Promise<void>;
 }
 
@@ -77,7 +77,7 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   readonly onHandshake?: (node: string) => void;
   /** Called once for each distinct rejection. */
   readonly onRejected?: (rejection: { readonly node: string; readonly reason: string }) => void;
-  /** Returns the earliest monotonic time at which the frame being read may have arrived. Defaults to the current time. */
+  /** Returns the earliest monotonic time at which the current frame could have arrived. Defaults to the current time. */
   readonly arrivedMs?: () => number;
   readonly handlers: PeerCallHandlers;
   /** Returns the reason that this node can't serve the call yet, or `undefined` if it can. */

@@ -25,7 +25,7 @@ export interface FailureDetectorOptions extends SuspicionOptions {
   readonly self: string;
   /** All other members. `setPeers` updates the list. */
   readonly peers: readonly string[];
-  /** In a cluster with more than twice this many members, each node monitors only this many peers. */
+  /** How many peers each node monitors in a large cluster, meaning one with more than 2 * `watchedMax` members. */
   readonly watchedMax: number;
   /** The interval between calls to `look`. */
   readonly lookMs: number;
@@ -81,14 +81,14 @@ export interface ProbeCounts {
 
 interface Watched {
   readonly suspicion: PeerSuspicion;
-  /** The incarnation of the peer that this node names in its verdict. Used only while the peer is suspect or failed. */
+  /** The peer's incarnation number, as given in this node's verdict. Used only while the peer is suspect or failed. */
   accusedIncarnation: number;
   accusedMs: number;
 }
 
 type Unwatched = { -readonly [K in keyof FoundState]: FoundState[K] };
 
-/** The state of an unmonitored peer until a verdict arrives. */
+/** The state of an unmonitored peer when no verdict has been received about it. */
 const unaccused = { state: 'up', reason: 'none of its monitors suspects it' } as const;
 /** The maximum number of nodes that are asked to probe a peer at the same time. */
 const probersMax = 2;
@@ -191,7 +191,7 @@ export class FailureDetector {
     return this.#watched.get(node)?.suspicion.heardMs;
   }
 
-  /** Starts measuring silence. Earlier silence is ignored. */
+  /** Starts timing how long each peer has been silent. Time before this call doesn't count. */
   start(nowMs: number): void {
     this.#lookedMs = nowMs;
     for (const { suspicion } of this.#watched.values()) suspicion.restart(nowMs);
@@ -301,7 +301,8 @@ export class FailureDetector {
     if (nowMs < this.#checkFromMs) return;
     for (const prober of peer.suspicion.takeSilentProbers(nowMs)) {
       this.#probed.unanswered++;
-      // A prober that is down can't respond, but silence from a prober that is up suggests a local problem.
+      // A missing response from a prober that is up suggests a problem on this node. If the prober is down, no response is
+      // expected.
       if (this.state(prober) === 'up') this.#health.badSign(nowMs);
     }
     const context: CheckContext = {
@@ -329,7 +330,7 @@ export class FailureDetector {
     this.#verdictsChanged = true;
   }
 
-  /** Selects probers that are up, connected and monitoring `node`. Uses round-robin order to avoid relying on a faulty prober. */
+  /** Selects probers that are up, connected and monitoring `node`. Uses round-robin so that a faulty one isn't always chosen. */
   #probersFor(node: string): readonly string[] {
     const listeners = this.#listenersOf.get(node);
     const able = [...this.#watched]
@@ -405,7 +406,7 @@ export class FailureDetector {
       if (state === 'up' || verdicts.length === verdictsMax) continue;
       // If a suspect peer has never responded, don't publish a verdict, because this node may have only just started.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
-      // A peer that rejects this node is alive, and may not know yet that this node is a member.
+      // Don't report a peer that rejects this node's handshake. It's alive, and may not know yet that this node is a member.
       if (suspicion.rejects) continue;
       verdicts.push({ node, state, incarnation: accusedIncarnation });
     }

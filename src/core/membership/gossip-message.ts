@@ -13,7 +13,7 @@ export interface StateEntry {
   readonly version: number;
 }
 
-/** Says that a node has all of a member's entries up to `version` in `generation`. Both are 0 if the node has no entries. */
+/** Indicates that a node has all of a member's entries up to `version` in `generation`. Both are 0 if the node has no entries. */
 export interface MemberDigest {
   readonly node: string;
   readonly generation: number;

@@ -44,11 +44,11 @@ export interface MemberNews {
 /** Cumulative counts of ignored input and truncated messages. */
 export interface GossipStateCounters {
   unknownMembers: number;
-  /** Generations that were more than a day ahead of this node's clock. */
+  /** The number of generations that were ignored for being more than a day ahead of this node's clock. */
   futureGenerations: number;
   /**
-   * Digests that showed a newer state for this node than its actual state. Such a digest describes an earlier process of this node
-   * that ran with its clock set ahead.
+   * The number of digests that claimed a newer state for this node than it actually has. Such a digest describes an earlier process
+   * of this node that ran with its clock set ahead.
    */
   ownEntriesClaimed: number;
   /** Deltas that were out of order or had too many entries. */
@@ -61,7 +61,7 @@ export interface GossipStateOptions {
   readonly self: string;
   /** All members, including this node. `setMembers` updates the list. */
   readonly members: readonly string[];
-  /** Identifies this process, and must exceed the generation of every earlier one. Usually the start time in Unix microseconds. */
+  /** Identifies this process. Must be higher than the node's previous generations. Usually the start time in Unix microseconds. */
   readonly generation: number;
 }
 

@@ -7,9 +7,9 @@
 const scoreMax = 7;
 /** The timeout multiplier at the maximum score. */
 const factorMax = 2.5;
-/** The score falls by one after this much time without a bad sign. */
+/** The score drops by one after this much time without a sign of local trouble. */
 const recoverMs = 1_000;
-/** Bad signs within this interval count only once, because a single stall delays all timers. */
+/** Signs of trouble within this interval count only once, because a single stall delays all timers. */
 const togetherMs = 100;
 
 /** A score from 0 (healthy) to 7. */

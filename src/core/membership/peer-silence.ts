@@ -24,7 +24,7 @@ export class PeerSilence {
     this.#sinceMs ??= nowMs - this.#beforeMs;
   }
 
-  /** Ends the silence after a response or a disconnect. `isAwaited` is true if other calls are still pending. */
+  /** Resets the silence timer after a response or a disconnect. `isAwaited` is true if other calls are still pending. */
   heard(nowMs: number, isAwaited: boolean): void {
     this.#sinceMs = isAwaited ? nowMs : undefined;
     this.#beforeMs = 0;

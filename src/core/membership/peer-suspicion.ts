@@ -22,13 +22,13 @@ export interface SuspicionOptions {
   readonly intervalMs: number;
   /** The phi at which a peer becomes suspect. */
   readonly suspectPhi: number;
-  /** The phi at which a peer is declared failed, if indirect probes agree. */
+  /** The phi at which a peer is declared failed, if indirect probes can't reach it either. */
   readonly failedPhi: number;
   /** How late a heartbeat response may be without raising suspicion. */
   readonly acceptablePauseMs: number;
   /** The lower bound on the standard deviation of the intervals between responses. */
   readonly deviationMsMin: number;
-  /** The number of intervals to keep. */
+  /** The number of heartbeat intervals to keep as samples. */
   readonly samplesMax: number;
   /** The timeout for an indirect probe. */
   readonly probeTimeoutMs: number;
@@ -49,7 +49,7 @@ export interface FoundState {
 }
 
 export interface CheckContext {
-  /** The multiplier for pauses and timeouts, at least 1. */
+  /** The factor by which the acceptable pause and the probe timeout are extended. At least 1. */
   readonly retryBudget: number;
   /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
   readonly probers: () => readonly string[];
@@ -66,7 +66,7 @@ interface Probe {
   readonly through: readonly string[];
   readonly silent: Set<string>;
   reachedBy: string | undefined;
-  /** True once the probe has timed out and its silent probers have been reported. */
+  /** True once the probe has timed out and the probers that didn't respond have been reported. */
   over: boolean;
 }
 
@@ -75,7 +75,7 @@ const nothing: SuspicionStep = { kind: 'nothing' };
 const recoveryWindowMs = 60_000;
 /** The upper limit on how many consecutive responses are required before a failed peer is considered up again. */
 const recoveryResponsesMax = 5;
-/** A silence of this many times `acceptablePauseMs` always indicates a failure, regardless of past jitter or local health. */
+/** A peer that is silent for `pausesMax * acceptablePauseMs` is assumed to be failing, regardless of jitter or local health. */
 const pausesMax = 4;
 
 /** All times are monotonic milliseconds. */
@@ -217,7 +217,7 @@ export class PeerSuspicion {
     return [...probe.silent];
   }
 
-  /** Reevaluates the state based on the current silence. Must be called frequently. */
+  /** Reevaluates the state based on how long the peer has been silent. Must be called frequently. */
   look(nowMs: number, context: CheckContext): SuspicionStep {
     if (this.#state === 'failed') return nothing;
     const { suspectPhi, failedPhi, suspicionMs, acceptablePauseMs } = this.#options;
@@ -235,7 +235,7 @@ export class PeerSuspicion {
     }
     if (!broken && !tooLong && phi < failedPhi) {
       this.#accusedMs = undefined;
-      // Discard the probe, because it was started for a silence that has since ended.
+      // The peer no longer appears to have failed, so discard any probe in progress.
       this.#probe = undefined;
       return nothing;
     }
@@ -259,7 +259,7 @@ export class PeerSuspicion {
     const untilMs = nowMs + this.#options.probeTimeoutMs * retryBudget;
     const silent = new Set(through);
     this.#probe = { untilMs, through, silent, reachedBy: undefined, over: false };
-    // Wait for the probe timeout even without probers, because a broken connection may recover in that time.
+    // Even if there are no probers, wait for the probe timeout, because a broken connection may recover in that time.
     return through.length === 0 ? nothing : { kind: 'probe', through };
   }
 

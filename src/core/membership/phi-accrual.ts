@@ -13,15 +13,15 @@ import { assert } from '../assert.ts';
 export interface PhiAccrualOptions {
   /** The configured heartbeat interval. It serves as the initial estimate of the mean. */
   readonly intervalMs: number;
-  /** The number of intervals to keep. Default 1,000. */
+  /** The number of heartbeat intervals to keep as samples. Default 1,000. */
   readonly samplesMax?: number;
-  /** The minimum standard deviation. Without it, one brief delay would make a very punctual peer look suspect. Default 100 ms. */
+  /** The minimum standard deviation. Without it, one brief delay would make a peer with low jitter suspect. Default 100 ms. */
   readonly deviationMsMin?: number;
   /** The maximum standard deviation, so that jitter can't delay detection indefinitely. Default: unlimited. */
   readonly deviationMsMax?: number;
 }
 
-/** Phi is capped here, because greater values add no information. */
+/** The upper limit on phi. Higher values add no information. */
 export const phiMax = 1_000;
 
 /** The suspicion level of one peer. All times are monotonic milliseconds. */

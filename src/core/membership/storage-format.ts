@@ -63,7 +63,7 @@ export function formatIn(news: string | undefined, generation: number): number {
   return teller === generation && Number.isSafeInteger(format) ? (format as number) : firstFormat;
 }
 
-/** Returns the format to raise this store to. `others` describes each other member, with `undefined` for a member that is down. */
+/** Returns the format to upgrade this store to. `others` has each other member's formats, or `undefined` if that member is down. */
 export function formatToHold(own: StorageFormats, others: readonly (StorageFormats | undefined)[]): number {
   let readByAll = own.reads;
   for (const other of others) {
@@ -74,7 +74,7 @@ export function formatToHold(own: StorageFormats, others: readonly (StorageForma
   return Math.max(own.holds, readByAll);
 }
 
-/** Returns the newest format that may be written. The result never decreases: `before` is the previous result. */
+/** Returns the newest format that may be written. The result is never lower than `before`, the previous result. */
 export function formatToWrite(
   own: StorageFormats,
   others: readonly (StorageFormats | undefined)[],

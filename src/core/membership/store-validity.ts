@@ -18,7 +18,7 @@ export function isLost(
   return lost.includes(replicaId) || lost.includes(formerReplicaId);
 }
 
-/** Returns why a node must stop using its store now that `map` has replaced `before`, or `undefined` if the store is still valid. */
+/** Returns the reason that a node must stop using its store after the cluster map changes from `before` to `map`, if any. */
 export function exclusionBy(
   map: ClusterMap,
   before: ClusterMap,

@@ -23,8 +23,8 @@ export function mayAdoptMap(node: NodeSituation, stranger: NodeId, offered: Know
   const members = membersOf(offered).map(({ id }) => id);
   if (offered.partitions !== node.map.partitions || !members.includes(stranger)) return false;
   const isFresh = node.isNewStore && node.map.number === 1;
-  // If any member is reachable, this node gets new maps from that member instead. The exception is a node with a new store, because
-  // the reachable members may all have been wiped too.
+  // If any member is reachable, ignore the nonmember and get new maps from that member. A node with a new store is an exception,
+  // because the members that it can reach may all have been wiped too.
   if (offered.origin === node.map.origin) return isFresh || !node.isAnyMemberUp;
   // A map's origin is the configuration that the cluster was created from, including the members' addresses. The two origins may
   // therefore differ if this node was wiped and also moved to a new address.

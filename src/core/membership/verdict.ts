@@ -29,7 +29,7 @@ export const verdictsMax = 64;
  */
 export const failedVerdictsMin = 2;
 
-/** Returns the state of an unmonitored peer. Ignores verdicts about older incarnations and from nodes that aren't `credible`. */
+/** Returns an unmonitored peer's state. Ignores a verdict if it names an old incarnation or its author isn't `credible`. */
 export function stateByVerdicts(
   verdicts: Iterable<HeardVerdict>,
   incarnation: number,

@@ -33,9 +33,9 @@ const membersMax = 16_384;
 const sharedMax = 1_024;
 const sharedCharactersMax = 32;
 
-/** Encodes and decodes gossip frames. It recognizes the names of known members by their bytes, to avoid decoding the names. */
+/** Encodes and decodes gossip frames. Known member names are matched as raw bytes, which avoids UTF-8 decoding. */
 export class GossipCodec {
-  /** The members and their concatenated UTF-8 names, in the usual order of digests. */
+  /** The member IDs, sorted in the usual digest order. `#names` holds the same IDs as concatenated UTF-8. */
   #nodes: readonly string[] = [];
   #names: Uint8Array = new Uint8Array();
   /** The offset in `#names` at which each name ends. */
@@ -277,7 +277,7 @@ class FrameReader {
     return true;
   }
 
-  /** Returns true if the next field matches, in which case the caller must read it. */
+  /** Returns true if the next field has this number and wire type, in which case the caller must read it. */
   field(number: number, wireType: number): boolean {
     if (this.#tag !== number * 8 + wireType) return false;
     this.#tag = 0;

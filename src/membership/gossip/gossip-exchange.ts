@@ -16,7 +16,7 @@ export interface GossipCounters extends Readonly<GossipStateCounters> {
   readonly entriesLearned: number;
   readonly bytesSent: number;
   readonly bytesReceived: number;
-  /** Handshakes that either side rejected because of a different cluster, an unknown sender or a different configuration. */
+  /** Handshakes that either side rejected because of a cluster ID mismatch, an unknown sender or a configuration mismatch. */
   readonly refused: number;
   /** Invalid frames received. Each one caused its stream to be closed. */
   readonly malformedFrames: number;
@@ -67,7 +67,7 @@ export class GossipExchange {
     if (this.#digests?.revision === state.revision) return this.#digests.bytes;
     const digests = state.digests(this.#bodyBytesMax, this.#from());
     const bytes = this.codec.encodeDigests(digests);
-    // Don't cache a partial list, so that the next message covers different members.
+    // Don't cache a truncated list, because the next message should cover different members.
     this.#digests = digests.length === state.memberCount ? { revision: state.revision, bytes } : undefined;
     return bytes;
   }

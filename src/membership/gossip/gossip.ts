@@ -22,7 +22,7 @@ export interface GossipPeer {
 
 export interface GossipDependencies extends DialerDependencies {
   readonly exchange: GossipExchange;
-  /** Returns true for a failed peer, which is contacted only rarely. The results are cached until `partnersChanged` is called. */
+  /** Returns true if a peer has failed. Failed peers are rarely contacted. Results are cached until `partnersChanged` is called. */
   readonly isFailed: (node: string) => boolean;
   /** Called once for each distinct reason for a rejected handshake. */
   readonly onRejected?: ((node: string, reason: string) => void) | undefined;
@@ -31,7 +31,7 @@ export interface GossipDependencies extends DialerDependencies {
 export interface GossipOptions {
   /** All other members. `setPeers` updates the peers and the seeds. */
   readonly peers: readonly GossipPeer[];
-  /** Members that are contacted slightly more often than the rest. This node is ignored if it's listed. */
+  /** Members that are contacted slightly more often than the rest. If the list includes this node, that entry is ignored. */
   readonly seeds: readonly string[];
   /** The interval between rounds. Default 1 s. A shorter interval spreads updates faster but causes more traffic. */
   readonly intervalMs?: number;
@@ -170,7 +170,7 @@ export class Gossip {
     else conversation.dialer.send(this.#encode({ digests: exchange.digests() }));
   }
 
-  /** Closes the least recently used idle stream if there are too many. Returns whether another stream may be opened. */
+  /** At the stream limit, closes the least recently used idle stream. Returns whether another stream may be opened. */
   #makeRoom(): boolean {
     if (this.#conversations.size < this.#options.streamsMax) return true;
     const idle = [...this.#conversations.values()].find(({ askedMs }) => askedMs === undefined);
@@ -214,7 +214,7 @@ export class Gossip {
       if (conversation.askedMs === undefined) throw new MalformedError('a response without a request');
       conversation.askedMs = undefined;
       exchange.counted.exchanges++;
-      // Send before merging, because the peer's digests refer to this node's state before the merge.
+      // Send the requested entries before merging the received ones, because the request is based on this node's unmerged state.
       const given = digests === undefined ? [] : exchange.give(digests);
       if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
       if (deltas !== undefined) exchange.take(deltas);

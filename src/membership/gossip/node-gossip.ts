@@ -33,7 +33,7 @@ export interface NodeGossipDependencies {
 export const addressEntry = 'address';
 /** If no seeds are configured, this many members serve as seeds. Every node picks the members with the lowest IDs. */
 const seedsDefault = 3;
-/** How often facts are published. Large clusters publish less often, because every change goes to every node. */
+/** How often `facts` is polled and published. Large clusters publish less often, because every change is sent to every node. */
 const factsEveryMs = { least: 5_000, forEachMember: 50 };
 
 /**
@@ -62,7 +62,7 @@ export class NodeGossip {
     const { env, network, layout, stateOf, onRejected } = dependencies;
     const { self } = layout;
     const ids = this.#memberIds();
-    // Send only a digest of the configuration. With a thousand members, the full text is a hundred times larger than the updates.
+    // Send only a digest of the configuration. With 1,000 members, the full text is about 100 times the size of the gossip updates.
     const hello = (): Hello => ({
       ...dependencies.hello(),
       configuration: JSON.stringify({ layoutDigest: dependencies.layoutDigest() }),

@@ -13,8 +13,8 @@ export interface VerdictBoard {
   /** Returns every other node's current verdict about `node`, which may be this node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;
   /**
-   * Registers a listener that receives the nodes whose incarnation or verdicts may have changed, including this node if it's
-   * suspected. The listener may call `publish` and `announce`.
+   * Registers a listener for gossip updates. It receives the nodes whose incarnation or verdicts may have changed. This node is
+   * included if another node suspects it. The listener may call `publish` and `announce`.
    */
   onNews(listener: (nodes: Iterable<string>) => void): void;
 }

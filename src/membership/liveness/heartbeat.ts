@@ -20,7 +20,7 @@ import type { HeartbeatSample } from './liveness.ts';
 /** `stopping`: the peer closed the channel gracefully. `refused`: the peer is alive, but the handshake was rejected. */
 export type ChannelEnd = 'broken' | 'stopping' | 'refused';
 
-/** The state that each end of a control stream uses to describe its own store and to check the store at the other end. */
+/** The state that each end of a control stream needs in order to report on its own store and validate the peer's store. */
 export interface HeartbeatState {
   /** Returns this node's hybrid clock, in microseconds. */
   readonly hybridMicros: () => number;
@@ -52,7 +52,7 @@ export interface HeartbeatOptions extends DialTarget {
   readonly intervalMs?: number;
   /** The maximum delay before the first attempt to reconnect. Default 100 ms. */
   readonly backoffMsMin?: number;
-  /** The maximum delay before later attempts. Default 2 s. */
+  /** The maximum delay before subsequent reconnection attempts. Default 2 s. */
   readonly backoffMsMax?: number;
   /**
    * If a connection gets no heartbeat response for this long, it is replaced. Default 3 s. After a network outage ends, TCP's
@@ -62,13 +62,13 @@ export interface HeartbeatOptions extends DialTarget {
   readonly silentMsMax?: number;
 }
 
-/** The maximum number of nodes in one probe request, and of probes in flight for one peer. Documented in peer.proto. */
+/** Limits both the nodes in one probe request and the probes in flight for one peer. Documented in peer.proto. */
 export const probesMax = 16;
 /**
  * The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask this node to probe it at once.
  */
 const waitingMax = 256;
-/** The number of pending heartbeats to track, about 30 s at the default interval. Older responses are too stale to use. */
+/** The number of unanswered heartbeats to track (about 30 s at the default interval). Responses to older ones are ignored. */
 const outstandingMax = 64;
 /** If the heartbeat timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
@@ -120,7 +120,7 @@ export class Heartbeat {
       deps,
       { peer, address, channel: 'control', backoff },
       {
-        // The handshake is also the first heartbeat, so that a returning peer is up after one round trip.
+        // The handshake doubles as the first heartbeat, so a peer that reconnects is marked up after one round trip.
         firstFrame: (hello) => {
           this.#sequence = 0;
           this.#outstanding.fill(undefined);

@@ -28,12 +28,13 @@ export interface HeartbeatsDependencies {
   /** Called when a peer has proof that this node's store was rolled back. */
   readonly onSetBack: (reason: string) => void;
   /**
-   * Called for every handshake. Returns a rejection reason if the peer's store has missed deletions that were garbage-collected.
+   * Called for every handshake. Returns a rejection reason if the peer's store missed deletions whose tombstones have been
+   * garbage-collected.
    */
   readonly outdated: (peer: Hello) => string | undefined;
   /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
-  /** Called when a peer has garbage-collected deletions that this node's store never received. */
+  /** Called when this node's store has missed deletions whose tombstones a peer has garbage-collected. */
   readonly onOutdated: (reason: string, peer: Hello) => void;
   /** The watermarks that peers reported before this process started. */
   readonly knownMarks: Iterable<{
@@ -89,8 +90,8 @@ export class Heartbeats {
       admit: dependencies.admit,
       onMismatch,
       probe: (node, done) => {
-        // Time out before the node that requested the probe does, so that it gets a negative result. If the requester got no
-        // response at all, it would conclude that it is unhealthy itself.
+        // Use a shorter timeout than the requesting node, so that it receives a negative result in time. If it received no response
+        // at all, it would count that against its own health.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
@@ -114,7 +115,7 @@ export class Heartbeats {
     }
   }
 
-  /** Forgets a former member. The `StoreWitness` keeps tracking that member's store, which may come back under another node ID. */
+  /** Forgets a former member. `StoreWitness` keeps tracking that member's store, which could rejoin under another node ID. */
   forget(node: NodeId): void {
     this.#marks.forget(node);
     this.#server.acceptor.closeNonMembers();
@@ -180,8 +181,8 @@ export class Heartbeats {
           this.#events.opened(id);
         },
         onBroken: (reason, end) => {
-          // Emit the event before notifying the detector. The event says whether the peer is stopping, which determines the level
-          // at which the detector's state change is logged.
+          // Emit the event before notifying the detector. The detector's state change is logged at a lower level if the event has
+          // reported that the peer is shutting down.
           this.#events.broken(id, end === 'stopping');
           detector.channelBroken(id, 'control', reason, end === 'refused');
         },

@@ -76,7 +76,7 @@ export interface AccrualLivenessDependencies {
   readonly askToProbe?: (node: string, probers: readonly string[]) => void;
 }
 
-/** The `failureDetector` section of the configuration documents these options, and has the same defaults. */
+/** See the `failureDetector` section of the configuration, which documents these options and uses the same defaults. */
 export interface AccrualLivenessOptions {
   readonly self: string;
   /** All other members. `setPeers` updates the list. */
@@ -236,8 +236,8 @@ export class AccrualLiveness implements Liveness {
   }
 
   /**
-   * Records a rejected or disconnected channel. If both channels are broken, the peer becomes suspect immediately, and fails unless
-   * an indirect probe reaches it. `rejected` is true if the peer responded but rejected the handshake.
+   * Records a rejected or disconnected channel. If both channels are broken, the peer becomes suspect immediately. It's then marked
+   * failed unless an indirect probe reaches it. `rejected` is true if the peer responded but rejected the handshake.
    */
   channelBroken(node: string, channel: WatchedChannel, reason: string, rejected = false): void {
     this.#act(this.#detector.broke(node, channel, { reason, refused: rejected }, this.#nowMs));

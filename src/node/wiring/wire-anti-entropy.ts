@@ -22,7 +22,7 @@ export interface AntiEntropyParts {
 
 type Services = { readonly replica: ReplicaParts; readonly peers: Peers };
 
-/** The handlers for exchanges that other nodes start. */
+/** The handlers for anti-entropy exchanges that other nodes initiate. */
 export function antiEntropyCalls(
   layout: ClusterLayout,
   replica: ReplicaParts,

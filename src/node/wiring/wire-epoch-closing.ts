@@ -1,4 +1,4 @@
-/** Constructs vector clock compaction. */
+/** Sets up vector clock compaction. */
 
 import type { Config } from '../../config/config.ts';
 import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';

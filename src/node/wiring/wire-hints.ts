@@ -10,7 +10,7 @@ import type { Foundation } from '../foundation.ts';
 import { replicaClients } from '../replica-clients.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
-/** How long after its deadline a write may still store a hint. The write may be waiting for replica responses or for the disk. */
+/** How long past its deadline a write may still store a hint, for example after waiting for replica responses or for the disk. */
 export const hintLateMs = 5_000;
 
 const replayLimits = { intervalMs: 500, inFlightMax: 32, bytesInFlightMax: 8 * 1024 * 1024 };

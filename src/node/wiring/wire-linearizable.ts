@@ -1,4 +1,4 @@
-/** Builds this node's roles for linearizable keys: acceptor, leader and coordinator. */
+/** Sets up the acceptor, leader and coordinator for linearizable keys. */
 
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';

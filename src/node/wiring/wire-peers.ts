@@ -1,4 +1,4 @@
-/** Constructs this node's peer connections and its storage format negotiation. */
+/** Sets up this node's peer connections and storage format negotiation. */
 
 import type { Config } from '../../config/config.ts';
 import { nodeId } from '../../core/identity.ts';

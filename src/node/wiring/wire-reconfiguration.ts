@@ -1,4 +1,4 @@
-/** Constructs the services that follow the cluster map and move data during a membership change. */
+/** Builds the services that track the cluster map and move data during a membership change. */
 
 import type { Config } from '../../config/config.ts';
 import type { Peers } from '../../membership/peers.ts';

@@ -1,4 +1,4 @@
-/** Constructs tombstone garbage collection. `TombstonePolicy` is built first, because the replica needs it to serve requests. */
+/** Sets up tombstone garbage collection. `TombstonePolicy` is built first, because the replica needs it to serve requests. */
 
 import type { Config } from '../../config/config.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
@@ -26,7 +26,7 @@ export interface Tombstones {
   readonly discardCorrupt: (place: PlacedKey) => void;
 }
 
-/** Loads the exchange log. Rejects with EngineError. */
+/** Loads the log of successful anti-entropy exchanges. Rejects with EngineError. */
 export async function trackTombstones(
   { log, layout }: Foundation,
   { store, clock, replica }: { store: DataStore; clock: HybridClock; replica: Replica },

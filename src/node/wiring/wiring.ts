@@ -62,7 +62,7 @@ export interface NodeParts
   readonly reportIncident: (error: unknown) => string;
 }
 
-/** Opens the store and builds the parts. None of them listens yet. Rejects with EngineError or IdentityError. */
+/** Opens the store and builds the node's components, without listening on any port. Rejects with EngineError or IdentityError. */
 export async function wireNode(
   config: Config,
   overrides: NodeOverrides,

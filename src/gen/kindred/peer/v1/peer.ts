@@ -120,7 +120,7 @@ export interface WaitRequest {
 
 /** An update for a waiting node. */
 export interface WaitResponse {
-  /** The reason that the node can't join, as a sentence. Empty if it can join. */
+  /** A sentence that explains why the node can't join. Empty if it can join. */
   refusal: string;
   /** The encoded cluster map. */
   map: string;
@@ -147,13 +147,14 @@ export interface Hello {
   /** The node's release, for display. */
   softwareVersion: string;
   /**
-   * The wall-clock time at which the process started. It distinguishes the processes of one store. Use opened_at_mark
-   * to decide which process is newer.
+   * The wall-clock time at which the process started. It distinguishes successive processes that use the same store.
+   * Use opened_at_mark to decide which process is newer.
    */
   generation: number;
   /**
-   * The store's watermark when this process opened it, or 0 for a new store or an older release. If it's less than an
-   * earlier HeartbeatRequest.stored_mark, the store was rolled back and must not assign dots under its ID.
+   * The store's watermark when this process opened the store, or 0 for a new store or an older release. If this value
+   * is less than an earlier HeartbeatRequest.stored_mark, the store was rolled back and must not assign dots under its
+   * ID.
    */
   openedAtMark: number;
   /** The store's previous replica_id, if it took a new one because its directory was copied or rolled back. Otherwise 0. */
@@ -161,18 +162,15 @@ export interface Hello {
   /** The store's watermark under former_replica_id, or 0 if there is none or it's unknown. */
   formerMark: number;
   /**
-   * The newest protocol version that the node supports. Two nodes use the newest version that both support. 0 means
-   * protocol_version.
+   * The newest protocol version that the node supports. Two nodes use the newest version that both support. If this is
+   * 0, it defaults to protocol_version.
    */
   newestProtocolVersion: number;
-  /**
-   * The newest storage format that the node's store contains. A node that can't read this format is rejected. 0 means
-   * 1.
-   */
+  /** The storage format of the node's store. Peers that can't read this format are rejected. 0 is treated as 1. */
   storageFormat: number;
-  /** The newest storage format that the node can read. 0 means 1. */
+  /** The newest storage format that the node can read. 0 is treated as 1. */
   newestStorageFormat: number;
-  /** The version of the cluster map that the node uses. 0 means 1. */
+  /** The version of the cluster map that the node uses. 0 is treated as 1. */
   mapNumber: number;
   /** Where the node listens: its host, client port, peer port and HTTP port, separated by spaces. Release 0.2.0 omits it. */
   address?:
@@ -210,9 +208,9 @@ export interface HelloReply {
 /** A frame of calls. */
 export interface ExchangeRequest {
   /**
-   * The version of the cluster map that was used to place the keys of the calls. It may be older than the sender's
-   * newest map. It fences senders that missed a membership change: a receiver with a newer map returns WRONG_LAYOUT,
-   * and a receiver with an older map fetches the newer one first.
+   * The version of the cluster map that was used to route the calls. The sender may have received a newer map since.
+   * This field fences senders that missed a membership change. A receiver with a newer map returns WRONG_LAYOUT, and a
+   * receiver with an older map fetches the newer one first.
    */
   layoutVersion: number;
   /** The queued calls. Empty in a frame that contains only the handshake. */
@@ -247,7 +245,7 @@ export interface ReplicaCall {
     /** Coordinates a client's operation. */
     { $case: "forwarded"; value: ForwardedOperation }
     | //
-    /** Looks for the write with a request ID. */
+    /** Looks up a write by its request ID. */
     { $case: "find"; value: FindWrite }
     | //
     /** Stores a hint for an unavailable node. */
@@ -297,8 +295,8 @@ export interface ReadRecord {
 }
 
 /**
- * Sends a complete record, which the coordinator encodes once in the canonical encoding. A replica that has no record
- * of the key stores these bytes unchanged.
+ * Sends a complete record for the replica to merge. The coordinator encodes the record once, in canonical form. A
+ * replica that has no record for the key stores these bytes unchanged.
  */
 export interface MergeRecord {
   /** The encoded (bucket, key). */
@@ -310,7 +308,7 @@ export interface MergeRecord {
   /** Syncs the record to disk before replying. */
   sync: boolean;
   /**
-   * For ORIGIN_HINT, the receiver's newest stored_mark that the sender knew when it stored the hint, or 0 if unknown. A
+   * For ORIGIN_HINT, the receiver's latest known stored_mark at the time the hint was stored, or 0 if unknown. A
    * receiver that has garbage-collected tombstones since then rejects the hint, because the hint may be older than
    * those deletions.
    */
@@ -339,7 +337,7 @@ export interface KeepHint {
   key: Uint8Array;
   /** The record, up to 8 MiB. */
   record: Uint8Array;
-  /** The target's newest stored_mark that the sender knows, or 0 if unknown. */
+  /** The latest stored_mark that the sender has seen for the target, or 0 if unknown. */
   targetMark: number;
 }
 
@@ -375,7 +373,7 @@ export interface ListLeaf {
 }
 
 /**
- * Declares that everything compared on this stream since the last EndComparison is in sync. The replica syncs all of
+ * Declares that all data compared on this stream since the last EndComparison now matches. The replica flushes all of
  * its data to stable storage before it replies.
  */
 export interface EndComparison {
@@ -390,15 +388,15 @@ export interface TellMap {
 }
 
 /**
- * One Paxos step in which the voters of a map decide on the next map. It works even if the two nodes have different
- * maps.
+ * One Paxos step in which the current map's voters decide on the next map. It works even if the two nodes have
+ * different maps.
  */
 export interface VoteOnMap {
-  /** The version of the proposed map. It is the receiver's version plus one, unless the map recovers the cluster. */
+  /** The version of the proposed map. It is the receiver's version plus one, except during a cluster recovery. */
   number: number;
   /** The sender's ballot. Two senders never use the same ballot. */
   ballot: number;
-  /** The encoded map to accept. If it's empty, the sender requests a promise to accept nothing with a lower ballot. */
+  /** The encoded map to accept. If it's empty, this is a prepare request: the receiver promises to reject lower ballots. */
   map: string;
 }
 
@@ -412,11 +410,14 @@ export interface ReadRange {
   partition: number;
   /** Starts after this record key. If it's empty, starts at the first key. */
   after: Uint8Array;
-  /** Stops after the record that makes the reply reach this many bytes, up to 4 MiB. */
+  /** The target size of the reply in bytes, up to 4 MiB. The record that reaches this size is the last one returned. */
   bytesMax: number;
 }
 
-/** One Paxos step for an acceptor of linearizable keys. Promises apply to a partition, and records are accepted per key. */
+/**
+ * One Paxos step for an acceptor of linearizable keys. A promise covers a partition, but each key's record is accepted
+ * separately.
+ */
 export interface AskOwner {
   /** The step to execute. Required. */
   step: AskOwner_Step;
@@ -430,7 +431,7 @@ export interface AskOwner {
   record: Uint8Array;
   /** Returns only the record's version. */
   stampOnly: boolean;
-  /** The corruption that the leader knew about before it wrote the record, or 0 for none. See OwnerAnswer.damage. */
+  /** If the write repairs a corrupt record, that record's OwnerAnswer.damage. Otherwise 0. */
   mends: number;
   /** The version of the tombstone. */
   stamp: number;
@@ -451,15 +452,15 @@ export const AskOwner_Step = {
   /** STEP_UNSPECIFIED - Never sent. */
   STEP_UNSPECIFIED: 0,
   /**
-   * STEP_PROMISE - Promises the ballot `round` to the leader, for the keys of `partition` in buckets whose replication factor is
-   * `replication`.
+   * STEP_PROMISE - Promises the leader to reject ballots lower than `round`. The promise covers the keys of `partition` in buckets
+   * whose replication factor is `replication`.
    */
   STEP_PROMISE: 1,
   /** STEP_SHOW - Returns the record of `key`. */
   STEP_SHOW: 2,
   /** STEP_STORE - Stores `record` under `key`. The record's version contains the ballot. */
   STEP_STORE: 3,
-  /** STEP_REMOVE - Removes the tombstone of `key` that has the version `stamp`, and remembers its `revision`. */
+  /** STEP_REMOVE - Removes the tombstone of `key` if its version is `stamp`, and remembers the tombstone's `revision`. */
   STEP_REMOVE: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -521,7 +522,7 @@ export function askOwner_StepToJSON(object: AskOwner_Step): string {
 export interface LeadKey {
   /** An encoded kindred.v1.Operation. If it's empty, `key` is set instead. */
   operation: Uint8Array;
-  /** The encoded (bucket, key) of a key to write again, because its record is missing or corrupt on a replica. */
+  /** The encoded (bucket, key) of a record to rewrite because it is missing or corrupt on a replica. */
   key: Uint8Array;
   /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;
@@ -604,10 +605,7 @@ export interface FollowChanges {
   from: Uint8Array;
   /** The exclusive end of the watched range. If it's empty, only `from` is watched. */
   to: Uint8Array;
-  /**
-   * The nodes that the watch follows. A replica reports a partition only if it's the first of these nodes to store that
-   * partition.
-   */
+  /** The nodes that the watch reads from. Each partition is reported only by the first node in this list that stores it. */
   homes: string[];
   /** The ID of the replica's change log, as returned earlier. Not set for BEGIN. */
   log: number;
@@ -625,12 +623,12 @@ export interface FollowChanges {
 export const FollowChanges_Step = {
   /** STEP_UNSPECIFIED - Never sent. */
   STEP_UNSPECIFIED: 0,
-  /** STEP_BEGIN - Returns the ID and the end of the replica's change log. */
+  /** STEP_BEGIN - Returns the ID and the end position of the replica's change log. */
   STEP_BEGIN: 1,
   /** STEP_READ - Returns the records that changed after `position`. Waits up to `wait_ms` for the first change. */
   STEP_READ: 2,
   /**
-   * STEP_SETTLE - Waits up to `wait_ms` until enough other replicas have all changes through `position` that every QUORUM read
+   * STEP_SETTLE - Waits up to `wait_ms` for all changes through `position` to be replicated widely enough that every QUORUM read
    * returns them.
    */
   STEP_SETTLE: 3,
@@ -695,8 +693,8 @@ export function followChanges_StepToJSON(object: FollowChanges_Step): string {
 /** The changed or listed records. */
 export interface FollowedChanges {
   /**
-   * True if the replica has a different log, or its log doesn't reach back to the position. The other fields are then
-   * unset.
+   * True if the replica's log has a different ID or no longer contains the requested position. The other fields are
+   * then unset.
    */
   lost: boolean;
   /** The ID of the log, which is unique within this store. */
@@ -704,11 +702,14 @@ export interface FollowedChanges {
   /** For BEGIN and READ, the watch's new position. */
   position: number;
   /**
-   * The records as they are on disk, each listed once. An empty record means that it was removed or that its bucket is
+   * The records as stored on disk, each listed once. A record is empty if it was removed or if its bucket is
    * linearizable.
    */
   entries: RangeEntry[];
-  /** A watch at `position` has seen everything that any replica of the partitions had at this time. 0 if unknown. */
+  /**
+   * A timestamp, or 0 if unknown. A watch at `position` has seen all the data that the partitions' replicas held at
+   * that time.
+   */
   knownUntil: number;
   /** For SETTLE, true if enough replicas have the changes. For LIST, true if these were the last records. */
   done: boolean;
@@ -721,7 +722,7 @@ export interface FollowedChanges {
    * positions.
    */
   others: LogPlace[];
-  /** The end of the log when the records were read. The records may reflect all changes up to this position. */
+  /** The log's end position when the records were read. The records may include changes up to this position. */
   end: number;
 }
 
@@ -743,7 +744,7 @@ export interface OwnerAnswer {
   stamp: number;
   /** The record in its canonical encoding. Empty if there is none, or if only the version was requested. */
   record: Uint8Array;
-  /** The greatest revision among the tombstones that the acceptor has removed from the partition. */
+  /** The highest revision among the tombstones that the acceptor has removed from the partition. */
   floor: number;
   /** The ballot that the acceptor has promised. */
   round: number;
@@ -751,7 +752,7 @@ export interface OwnerAnswer {
   leaderStore: number;
   /** The process of that leader. See AskOwner. */
   leaderProcess: number;
-  /** A permanent, unique ID for this occurrence of corruption. */
+  /** For KIND_DAMAGED, a permanent, unique ID that identifies this instance of corruption. */
   damage: number;
 }
 
@@ -763,9 +764,9 @@ export const OwnerAnswer_Kind = {
   KIND_DONE: 1,
   /** KIND_REFUSED - The acceptor has promised `round`, which is greater than the request's ballot. */
   KIND_REFUSED: 2,
-  /** KIND_DAMAGED - The acceptor's record of the key is corrupt. It has promised the request's ballot. */
+  /** KIND_DAMAGED - The acceptor has promised the request's ballot, but its record for the key is corrupt. */
   KIND_DAMAGED: 3,
-  /** KIND_OTHER_STORE - The acceptor has a different store than the request named. */
+  /** KIND_OTHER_STORE - The acceptor's store is not the one named in the request. */
   KIND_OTHER_STORE: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -847,7 +848,7 @@ export interface MapVote {
   granted: boolean;
   /** The replica ID of the node's store. A vote belongs to a store, not to a node. */
   store: number;
-  /** The greatest ballot that the node has promised for this map version. */
+  /** The highest ballot that the node has promised for this map version. */
   promised: number;
   /** The ballot of the map that the node has accepted for this version, or 0 for none. */
   acceptedBallot: number;
@@ -878,15 +879,15 @@ export interface ChangeProgress {
   /** The free space on the data directory's disk in bytes, or 0 if unknown. */
   diskFree: number;
   /**
-   * The store's newest epoch that is older than every epoch in its pending hints, counted across all IDs of the store.
-   * Set only in the last phase. 0 if unknown.
+   * The newest epoch such that the node has no pending hint for a write that its store coordinated in or before that
+   * epoch. Epochs are numbered across all of the store's replica IDs. Set only in the cleanup phase. 0 if unknown.
    */
   settledEpoch: number;
-  /** The node has no data left from buckets that were deleted by maps up to this version. */
+  /** A map version. The node has dropped the data of every bucket that was deleted in or before that version. */
   droppedUpTo: number;
   /**
-   * True if, under this map, the store has completed anti-entropy with all other replicas of its linearizable keys. It
-   * can then replace a lost store as a voter.
+   * True if the store has completed anti-entropy with all other replicas of its linearizable keys under this map. The
+   * store can then vote on those keys in place of a lost store.
    */
   isLevel?: boolean | undefined;
 }
@@ -945,11 +946,14 @@ export interface LeafEntry {
 
 /** Confirms that everything in the anti-entropy exchange is durable. */
 export interface ComparisonEnded {
-  /** The watermark that the replica's store has on stable storage afterward. */
+  /** The durable watermark of the replica's store after the exchange. */
   storedMark: number;
   /** The tombstones that the replica has garbage-collected, by partition. Sent only during a membership change. */
   collected: CollectedPartition[];
-  /** The fences that protect those collections. Sent to nodes that are gaining partitions from the replica. */
+  /**
+   * The fences that keep outdated stores from resurrecting those deleted values. Sent to nodes that are gaining
+   * partitions from the replica.
+   */
   fences: StoreFence[];
   /** The replica ID in the dots that the store assigns. Older releases send 0. */
   replica: number;
@@ -989,7 +993,7 @@ export interface StoreFence {
   replicaId: number;
   /** The watermark that the store had on stable storage. */
   mark: number;
-  /** The Hello.generation of the process that reported the watermark, or 0 if the store no longer has a process. */
+  /** The Hello.generation of the process that reported the watermark, or 0 if no process is serving that store. */
   generation: number;
   /** The Hello.opened_at_mark of that process. */
   openedAtMark: number;
@@ -1020,8 +1024,8 @@ export interface MergeResult {
   /** Whether the stored record was synced to disk before this reply. */
   synced: boolean;
   /**
-   * For ORIGIN_READ_REPAIR, the replica's current record, if the replica knew that a write in the received record has
-   * been superseded. Otherwise unset.
+   * For ORIGIN_READ_REPAIR, the replica's current record. Set only if the replica knows that a write in the received
+   * record has been superseded.
    */
   record?: Uint8Array | undefined;
 }
@@ -1051,7 +1055,7 @@ export interface ReplicaError {
 export const ReplicaError_Kind = {
   /** KIND_UNSPECIFIED - Never sent. */
   KIND_UNSPECIFIED: 0,
-  /** KIND_WRONG_LAYOUT - The sender placed the key with a different cluster map than the replica's. */
+  /** KIND_WRONG_LAYOUT - The sender routed the call with a different version of the cluster map than the replica's. */
   KIND_WRONG_LAYOUT: 1,
   /** KIND_OVERLOADED - The replica's queue is full. */
   KIND_OVERLOADED: 2,
@@ -1170,8 +1174,8 @@ export interface HeartbeatResponse {
   /** The results of earlier probe requests. They may arrive in a separate response with sequence 0. */
   probed: ProbeResult[];
   /**
-   * The responding node's wall clock, or 0 from an older release. Unlike the hybrid clock in `answered_at`, it moves
-   * back when a clock that was ahead is corrected.
+   * The responding node's wall clock, or 0 from an older release. Unlike the hybrid clock in `answered_at`, this value
+   * can go backward when the system clock is corrected.
    */
   wallClock: number;
 }
@@ -1194,7 +1198,7 @@ export interface GossipRequest {
   digests:
     | Digests
     | undefined;
-  /** The entries that the receiver lacks, according to its last response. */
+  /** The entries that the receiver requested in its last response. */
   deltas: Deltas | undefined;
 }
 
@@ -1234,7 +1238,10 @@ export interface Deltas {
   members: MemberDelta[];
 }
 
-/** A member's entries after the requested version, oldest first, or as many of them as fit. */
+/**
+ * A member's entries that are newer than the requested version, oldest first. The list is truncated if the message is
+ * full.
+ */
 export interface MemberDelta {
   /** The member's node ID. */
   nodeId: string;
@@ -1254,7 +1261,10 @@ export interface StateEntry {
   version: number;
 }
 
-/** Requests the records in a key range from a replica of a partition, in key order and as they are on disk. */
+/**
+ * Requests the records in a key range from one of a partition's replicas. They are returned in key order, as stored on
+ * disk.
+ */
 export interface ScanPartition {
   /** The owner class of the buckets. See ReadTree. */
   replication: number;
@@ -1262,7 +1272,7 @@ export interface ScanPartition {
   partition: number;
   /** The first record key of the range. */
   from: Uint8Array;
-  /** The exclusive end of the range. If it's empty, the replica returns only the hash. */
+  /** The exclusive end of the range. If it's empty, the replica returns only the partition's hash. */
   to: Uint8Array;
   /** The content to return. */
   content: ScanPartition_Content;
@@ -1339,7 +1349,7 @@ export interface ScannedPartition {
    * was being flushed or the tree is still being built.
    */
   hash: Uint8Array;
-  /** See ScanPartition. An older release ignores that field, lists in ascending order and omits this one. */
+  /** Echoes ScanPartition.reverse. Older releases omit this field and always list records in ascending order. */
   reverse: boolean;
   /** The results for as many partitions of ScanPartition.further as fit. An older release returns none. */
   further: ScannedPartition[];
@@ -9513,10 +9523,7 @@ export const JoiningServiceDefinition = {
   name: "JoiningService",
   fullName: "kindred.peer.v1.JoiningService",
   methods: {
-    /**
-     * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
-     * permissions.
-     */
+    /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
     wait: {
       name: "Wait",
       requestType: WaitRequest as typeof WaitRequest,
@@ -9529,10 +9536,7 @@ export const JoiningServiceDefinition = {
 } as const;
 
 export interface JoiningServiceImplementation<CallContextExt = {}> {
-  /**
-   * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
-   * permissions.
-   */
+  /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
   wait(
     request: AsyncIterable<WaitRequest>,
     context: CallContext & CallContextExt,
@@ -9540,10 +9544,7 @@ export interface JoiningServiceImplementation<CallContextExt = {}> {
 }
 
 export interface JoiningServiceClient<CallOptionsExt = {}> {
-  /**
-   * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
-   * permissions.
-   */
+  /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
   wait(
     request: AsyncIterable<DeepPartial<WaitRequest>>,
     options?: CallOptions & CallOptionsExt,
