@@ -1,4 +1,4 @@
-/** Command names that people know from other stores, and what they mean in Kindred. */
+/** Maps command names from other key-value stores to their Kindred equivalents. */
 
 const aliases: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],

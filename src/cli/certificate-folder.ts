@@ -23,7 +23,7 @@ export const authorityName = 'ca';
 /** Every node certificate covers these hosts, so that local clients can connect. */
 const localHosts = ['localhost', '127.0.0.1', '::1'];
 const dayMs = 24 * 60 * 60 * 1000;
-/** Certificates are backdated by this much, for machines whose clocks are behind. */
+/** Certificates are backdated by this much, so that they are also valid on machines whose clocks are behind. */
 const behindMs = 60 * 60 * 1000;
 
 export function pairPaths(folder: string, name: string): PairPaths {
@@ -55,7 +55,7 @@ export interface Issued {
   readonly notAfter: Date;
 }
 
-/** Issues a node or client certificate with the CA in `folder`. A renewed node certificate keeps its hosts if `hosts` is empty. */
+/** Issues a node or client certificate with the CA in `folder`. If `hosts` is empty, a renewal reuses the node's existing hosts. */
 export async function issueInto(
   folder: string,
   { kind, name }: Pick<Bearer, 'kind' | 'name'>,

@@ -77,7 +77,7 @@ export async function buildProgram(context: DevContext, version: string, name?: 
   return program;
 }
 
-/** Truncates the quoted argument, because a value that was mistaken for an option may be a whole certificate. */
+/** Truncates the argument that an error message quotes. A value that was mistaken for an option can be as long as a certificate. */
 function shortened(error: string): string {
   return error.replace(/'([^']{60})[^']+'/, "'$1...'");
 }
@@ -95,7 +95,7 @@ function dashAdvice(command: Command, error: string): string {
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';
-  // Paths and names rarely begin with a dash, so the option itself is the likelier mistake.
+  // Other arguments, such as paths and names, rarely begin with a dash, so the user more likely mistyped an option.
   if (!names.some((name) => ['KEY', 'VALUE'].includes(name))) return '';
   const file = names.includes('VALUE') ? ', or pass the value with --file or on standard input' : '';
   return `Put -- before a ${names.join(' or ')} that starts with -: kindred ${command.name()} [options] -- ${names.join(' ')}${file}\n`;

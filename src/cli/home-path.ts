@@ -10,8 +10,8 @@ export function expandHome(path: string, home: () => string = homedir): string {
 }
 
 /**
- * Resolves the data directory. Rejects syntax that only a shell expands, because the node would otherwise create a directory with
- * that literal name and start empty.
+ * Resolves the path of the data directory. Rejects unexpanded shell syntax, such as `$HOME`. Otherwise, the node would create a
+ * directory with that literal name and start without its data.
  */
 export const resolveDataPath: ResolvePath = (text) => {
   const variable = /^\$(\w+|\{\w+\})(?=\/|$)/.exec(text)?.[0];

@@ -8,7 +8,7 @@ const CLOSED_PIPE_EXIT = 141;
 
 /**
  * Handles errors on the standard streams, and returns a function that exits the process. `server` and `dev` replace these
- * listeners, because a node must outlive the reader of its log.
+ * listeners, because a node must keep running if the process that reads its log exits.
  */
 export function watchOutput(): (exitCode: number) => void {
   let exitCode: number | undefined;
@@ -18,7 +18,7 @@ export function watchOutput(): (exitCode: number) => void {
     writeFinalError(`error: cannot write the result to standard output: ${error.message}\n`);
     process.exit(exitCode || CLIENT_EXIT.outputLost);
   });
-  // The command can do its work even if its notes can't be written.
+  // Ignore errors on standard error, because the command can still succeed without its diagnostics.
   process.stderr.on('error', () => {});
   return (code) => {
     exitCode = code;

@@ -1,4 +1,4 @@
-/** The shared parts of client commands: the client, text or JSON output, Ctrl-C, exit codes and error reports. */
+/** Code shared by all client commands: connection setup, text or JSON output, Ctrl-C handling, exit codes and error reports. */
 
 import type { WriteOptions } from '../gen/kindred/v1/types.ts';
 import type { ClusterClient } from './client/client.ts';
@@ -19,7 +19,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   readonly client: ClusterClient;
   readonly flags: Flags;
   readonly terminal: Terminal;
-  /** Cleared before a result, a note or a failure is printed. */
+  /** The progress line. It is cleared before any result, note or failure is printed. */
   readonly progress: ProgressLine;
   /** The KEY argument, as it was typed. */
   key?: string;
@@ -27,7 +27,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   requestId?: string;
   /** What to do if the outcome is unknown. Default: the advice for a write to a key. */
   whenUnknown?: string;
-  /** Returns the JSON result so far, or undefined if the command hasn't changed anything yet. */
+  /** Returns the partial result as JSON, or undefined if the command hasn't changed anything yet. */
   soFar?: () => object | undefined;
   #onInterrupt = (): void => {};
 

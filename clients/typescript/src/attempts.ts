@@ -1,4 +1,4 @@
-/** Runs an operation and retries it on other endpoints while that is safe, within the caller's timeout and attempt limit. */
+/** Runs an operation. If it is safe to do so, retries it on other endpoints, within the caller's timeout and attempt limit. */
 
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';

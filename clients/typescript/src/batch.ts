@@ -48,14 +48,14 @@ interface ItemResponse {
 export interface OpenItem {
   /** The item's position in the batch. */
   readonly place: number;
-  /** True if an earlier attempt may have been applied. */
+  /** True if an earlier attempt may have applied this item. */
   readonly isUncertain: boolean;
 }
 
 /** The mutable state of an item that has no result yet. */
 interface Item extends OpenItem {
   isUncertain: boolean;
-  /** The item's transient failure in the last attempt. Undefined if it had no response. */
+  /** The transient failure that the server reported for this item in the last attempt. Undefined if the item got no response. */
   failure: Failure | undefined;
 }
 

@@ -65,7 +65,7 @@ import { Watch, type WatchOptions } from './watch.ts';
 
 /** Options for a {@link Client}. */
 export interface ClientOptions {
-  /** The time limit of an operation in milliseconds, including retries. Default: 5,000. */
+  /** The timeout for an operation in milliseconds, including retries. Default: 5,000. */
   readonly timeoutMs?: number | undefined;
   /** The maximum number of attempts per operation. Default: 4. */
   readonly attempts?: number | undefined;
@@ -143,7 +143,7 @@ export class Client {
     return result;
   }
 
-  /** Deletes a key. A value that is written concurrently survives the delete. */
+  /** Deletes a key. The delete doesn't remove a value that is written concurrently. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     const requestId = options.requestId ?? newRequestId();
     const request = prepared(true, () => this.#requests.delete(bucket, key, options, requestId));
@@ -215,7 +215,7 @@ export class Client {
     );
   }
 
-  /** Reports whether the write with this request ID was applied. `options` sets how many replicas to query. */
+  /** Reports whether the write with this request ID was applied. `options` specifies how many replicas to query. */
   async writeOutcome(
     bucket: string,
     key: Key,
@@ -339,12 +339,12 @@ export class Client {
     return new Register(this.#dataType(bucket, key, options), options.path ?? []);
   }
 
-  /** Returns a CRDT that keeps the largest number offered. */
+  /** Returns a max register, a CRDT that keeps the largest value written by any client. */
   maximum(bucket: string, key: Key, options: DataTypeOptions = {}): Extremum {
     return new Extremum(this.#dataType(bucket, key, options), options.path ?? [], 'atLeast');
   }
 
-  /** Returns a CRDT that keeps the smallest number offered. */
+  /** Returns a min register, a CRDT that keeps the smallest value written by any client. */
   minimum(bucket: string, key: Key, options: DataTypeOptions = {}): Extremum {
     return new Extremum(this.#dataType(bucket, key, options), options.path ?? [], 'atMost');
   }
@@ -393,8 +393,8 @@ export class Client {
   }
 
   /**
-   * Yields the current topology, and a new one whenever a node changes. If the connection breaks, the watch resumes on another
-   * node. To stop it, leave the loop or abort the signal.
+   * Yields the current topology, and an updated topology whenever a node changes. If the connection breaks, the watch resumes on
+   * another node. To stop watching, break out of the loop or abort the signal.
    */
   async *watchTopology(
     options: Pick<CallOptions, 'signal' | 'attempts'> = {},
@@ -404,7 +404,7 @@ export class Client {
     yield* watchTopology(this.#endpoints, this.#attempts, { signal: options.signal, attemptsMax });
   }
 
-  /** Returns the placement of a key, as computed by direct routing. */
+  /** Returns a key's ring position and replicas, computed on the client in the same way as for direct routing. */
   async locate(bucket: string, key: Key): Promise<KeyPlacement> {
     this.#throwIfClosed(undefined);
     return this.#routing.place(bucket, key);

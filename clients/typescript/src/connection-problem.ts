@@ -64,7 +64,7 @@ export function connectionProblem(
   return { address, text: known?.[1] ?? words, isMisconfigured: false };
 }
 
-/** Returns one message for all endpoints, with the most informative cause. */
+/** Builds one error message that lists all unreachable endpoints and gives the most informative cause. */
 export function noConnectionText(problems: readonly ConnectionProblem[]): string {
   const best =
     problems.find(({ isMisconfigured }) => isMisconfigured) ??

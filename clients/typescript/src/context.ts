@@ -36,7 +36,7 @@ export class Context {
     return Buffer.from(this.#bytes).toString('base64url');
   }
 
-  /** Serializes the context in JSON in the format of {@link Context.toString}. */
+  /** Makes `JSON.stringify` output the same string as {@link Context.toString}. */
   toJSON(): string {
     return this.toString();
   }

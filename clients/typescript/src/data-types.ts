@@ -1,6 +1,6 @@
 /**
- * Counters, sets and other CRDTs. Each change is a single call with no prior read, and concurrent changes never create siblings.
- * Methods return the value immediately after the change.
+ * Counters, sets and other CRDTs. Each change is a single call with no prior read, and concurrent changes never create siblings. A
+ * method that changes a value returns the resulting value.
  */
 
 import { ExactAdder, isInt64 } from './exact-adder.ts';
@@ -33,7 +33,7 @@ export interface CounterOptions extends DataTypeOptions {
   readonly exact?: boolean | undefined;
 }
 
-/** The calls through which a data type accesses its key. */
+/** The RPCs that a CRDT object uses to read and update its key. */
 export interface DataTypeCalls {
   update(changes: readonly Change[]): Promise<Updated>;
   /** Returns `undefined` if the key is absent. */
@@ -64,7 +64,7 @@ class Field {
     return this.#calls.update([{ path: [...this.#path], change: action }]);
   }
 
-  /** Returns the field's value after an update. Reads the key if the response omitted the value. */
+  /** Returns the field's value from an update response. If the response omits the value, reads the key instead. */
   async valueAfter({ value }: Updated): Promise<MergedValue> {
     return value === undefined ? await this.read() : fieldOf(value, this.#path);
   }
@@ -82,7 +82,7 @@ function fieldOf(value: MergedValue | undefined, path: readonly string[]): Merge
 
 const nothing: MergedValue = { fields: {}, assign: undefined, set: undefined, onceSet: undefined };
 
-/** The additions that are combined into one call, and their shared result. */
+/** A group of counter additions that are sent in one call and share its result. */
 interface Sum {
   amount: bigint;
   isSent: boolean;
@@ -118,7 +118,7 @@ export class Counter {
       next.isSent = true;
       return this.#send(next.amount);
     };
-    // Defer the send, because other callers that just received a result are probably about to add again.
+    // Defer sending, so that callers that have just received a result can get their next additions into this call.
     const before: Promise<unknown> = last?.result ?? Promise.resolve();
     const result = before.then(send, send);
     const sum: Sum = Object.assign(next, { result });
@@ -146,7 +146,7 @@ export class Counter {
   }
 }
 
-/** A set of strings. An add wins over a concurrent removal. */
+/** A set of strings. If one client adds a member while another removes it, the member stays in the set. */
 export class SharedSet {
   readonly #field: Field;
 
@@ -176,7 +176,7 @@ export class SharedSet {
   }
 }
 
-/** A boolean flag. An enable wins over a concurrent disable. */
+/** A boolean flag. If one client enables the flag while another disables it, the flag ends up enabled. */
 export class Flag {
   readonly #field: Field;
 
@@ -217,7 +217,7 @@ export class Register {
   }
 }
 
-/** The largest or smallest number that any client has offered. */
+/** A max or min register, which keeps the largest or smallest value written by any client. */
 export class Extremum {
   readonly #field: Field;
   readonly #kind: 'atLeast' | 'atMost';
@@ -227,13 +227,13 @@ export class Extremum {
     this.#kind = kind;
   }
 
-  /** Offers a number and returns the new extremum. */
+  /** Writes a number, and returns the resulting maximum or minimum. */
   async offer(value: number | bigint): Promise<bigint> {
     const changed = await this.#field.change({ $case: this.#kind, value: String(integerOf(value)) });
     return BigInt(changed[this.#kind] ?? 0);
   }
 
-  /** Returns the extremum, or undefined if no number was offered. */
+  /** Returns the current maximum or minimum, or undefined if no number has been written. */
   async value(): Promise<bigint | undefined> {
     const value = (await this.#field.read())[this.#kind];
     return value === undefined ? undefined : BigInt(value);

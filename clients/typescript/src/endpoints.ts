@@ -44,9 +44,9 @@ export class Endpoint {
     this.address = address;
     this.#onChange = onChange;
     this.#channel = createChannel(address, credentials, {
-      // The client does its own retries, because gRPC can't tell which are safe or how they affect the write outcome.
+      // Disable gRPC's retries. Only the client can tell whether a retry is safe and how it affects the write outcome.
       'grpc.enable_retries': 0,
-      // Together, these detect a hung node within 15 seconds.
+      // Together, the keepalive settings detect a hung node within 15 seconds.
       'grpc.keepalive_time_ms': 10_000,
       'grpc.keepalive_timeout_ms': 5000,
       'grpc.initial_reconnect_backoff_ms': 100,
@@ -97,7 +97,7 @@ export class Endpoint {
     try {
       await this.topology.getTopology({}, { signal: AbortSignal.timeout(PROBLEM_MS_MAX) });
     } catch (error) {
-      // Any other error means that the client is closed or the call timed out.
+      // Only a ClientError has details. Any other error means that the client is closed or the call timed out.
       if (error instanceof ClientError) details = error.details;
     }
     return connectionProblem(this.address, details, Date.now());
@@ -141,10 +141,10 @@ function securityOf(
 
 export class Endpoints {
   readonly #tls: TlsOptions | undefined;
-  /** True if the client has a token but no TLS. A plaintext token must not leave this machine. */
+  /** True if the client has a token but doesn't use TLS. In that case, it may connect only to loopback addresses. */
   readonly #isLoopbackOnly: boolean;
   readonly #rotation: readonly Endpoint[];
-  /** All endpoints by address. This includes endpoints that direct routing discovered, which round-robin doesn't use. */
+  /** All endpoints by address, including those discovered by direct routing. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
   #cursor = 0;
   #changed = deferred();
@@ -193,7 +193,7 @@ export class Endpoints {
     return endpoint;
   }
 
-  /** Closes each endpoint that direct routing discovered, unless its address is in `addresses`. In-flight calls can finish. */
+  /** Closes the endpoints discovered by direct routing, except those in `addresses`. In-flight calls are allowed to finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
       if (addresses.has(address) || this.#rotation.includes(endpoint)) continue;

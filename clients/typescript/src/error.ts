@@ -70,7 +70,7 @@ export interface ErrorFields {
 }
 
 /**
- * The error of an operation that failed after all allowed and safe retries. If the caller's signal aborted the operation, `code` is
+ * Thrown when an operation has failed and can't be retried any further. If the caller's signal aborted the operation, `code` is
  * `CANCELLED`, `name` is the conventional `AbortError`, and `cause` is the signal's reason.
  */
 export class KindredError extends Error {

@@ -1,13 +1,13 @@
 /**
  * Adds to a linearizable counter by sending running totals. Each call carries the sum of everything that this object has added, so
- * a retry counts once, no matter how late it arrives.
+ * a retried addition is counted only once, no matter how late the retry arrives.
  */
 
 import { KindredError } from './error.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
 
-/** The counter, as a field of its key. */
+/** The key's field that holds the counter. */
 export interface CounterField {
   update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
   /** Returns the field's value after an update. */
@@ -20,7 +20,9 @@ interface Row {
   sequence: number;
   /** The total that the server is known to have counted. */
   total: bigint;
-  /** True if a failed call may have added to the total. The next successful call overwrites that amount. */
+  /**
+   * True if a failed call may have changed the server's total. The next successful call overwrites the total, undoing that change.
+   */
   isUncertain: boolean;
 }
 

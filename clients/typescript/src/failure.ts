@@ -94,7 +94,7 @@ export function failureOfMismatch({ message, context }: TypeMismatch, endpoint: 
   };
 }
 
-/** The caller's token function threw `cause`. */
+/** Builds the failure for an error (`cause`) thrown by the caller's token function. */
 export function noToken(cause: unknown): Failure {
   return {
     code: 'UNAUTHENTICATED',
@@ -107,7 +107,7 @@ export function noToken(cause: unknown): Failure {
   };
 }
 
-/** The failure of one item of a batch or a pipeline. */
+/** Classifies the error status of one item in a batch or pipeline. */
 export function failureOfItem(status: ItemStatus, endpoint: string): Failure {
   return {
     code: statusCodeOf(status.code),
@@ -120,7 +120,7 @@ export function failureOfItem(status: ItemStatus, endpoint: string): Failure {
   };
 }
 
-/** No endpoint is reachable. */
+/** Builds the failure for an attempt that couldn't reach any endpoint. */
 export function noConnection(problems: readonly ConnectionProblem[]): Failure {
   return {
     code: 'UNAVAILABLE',
@@ -133,7 +133,7 @@ export function noConnection(problems: readonly ConnectionProblem[]): Failure {
   };
 }
 
-/** The server ended a stream prematurely. */
+/** Builds the failure for a stream that the server ended prematurely. */
 export function streamEnded(endpoint: string): Failure {
   return {
     code: 'UNAVAILABLE',
@@ -168,7 +168,7 @@ export function isExpiredStream(failure: Failure, hasDelivered: boolean): boolea
   return hasDelivered && failure.code === 'UNAUTHENTICATED';
 }
 
-/** The operation's deadline has passed. */
+/** Builds the failure for an operation whose deadline has passed. */
 export function timedOut(timeoutMs: number, sent: Sent): Failure {
   return {
     code: 'DEADLINE_EXCEEDED',
@@ -181,7 +181,7 @@ export function timedOut(timeoutMs: number, sent: Sent): Failure {
   };
 }
 
-/** The caller's signal was aborted. */
+/** Builds the failure for an operation that the caller aborted. */
 export function cancelled(reason: unknown, sent: Sent): Failure {
   return {
     code: 'CANCELLED',
@@ -215,7 +215,7 @@ export interface Sent {
 
 export const notSent: Sent = { isSent: false, endpoint: undefined };
 
-/** Returns the write outcome of this attempt alone. */
+/** Returns the write outcome of this attempt, ignoring any earlier attempts. */
 export function outcomeOf(failure: Failure): 'NOT_APPLIED' | 'UNKNOWN' {
   const { detail } = failure;
   if (detail === undefined) return failure.isUnsent ? 'NOT_APPLIED' : 'UNKNOWN';
@@ -268,7 +268,7 @@ export function errorOf(
     {
       code: failure.code,
       outcome,
-      // If the server sent no detail, rely on the request ID, which makes every retry safe.
+      // If the server sent no error detail, assume that a retry is safe, because the request ID prevents a duplicate write.
       safeToRetry: detail?.safeToRetry ?? true,
       attempts: operation.attempts,
       endpoint: failure.endpoint,
@@ -312,7 +312,7 @@ function readDetail(bytes: Uint8Array | string | undefined): ErrorDetail | undef
 }
 
 function isTransient(reason: ErrorReason, code: StatusCode): boolean {
-  // For an unknown reason from a newer server, decide by the status code.
+  // A newer server may send a reason that this client doesn't recognize. In that case, use the status code.
   return transientReasons.has(reason) || (!knownReasons.has(reason) && code === 'UNAVAILABLE');
 }
 

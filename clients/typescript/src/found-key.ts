@@ -12,7 +12,7 @@ import { placeOf } from './group.ts';
 import { type Key, keyBytes } from './options.ts';
 import { type GetResult, getResultOf } from './results.ts';
 
-/** A range of keys in a bucket or group. Omitted bounds are open. A range in a bucket excludes the keys in its groups. */
+/** A range of keys in a bucket or key group. Either bound may be omitted. A range over a bucket covers only ungrouped keys. */
 export interface KeyRange {
   /** Includes only keys with this prefix. */
   readonly prefix?: Key | undefined;
@@ -38,7 +38,7 @@ export class FoundKey {
   }
 }
 
-/** The state of a key that holds a CRDT. It has the same value that methods such as `counter` and `set` read. */
+/** The state of a key that holds a CRDT, such as a counter or a set. */
 export interface Merged {
   readonly state: 'merged';
   /** The raw value, for example `merged.count`. See `kindred-db-client/stubs/types` for its fields. */
@@ -48,7 +48,7 @@ export interface Merged {
 
 type WithoutReport<Result> = Result extends unknown ? Omit<Result, 'report'> : never;
 
-/** The state of a key: either the result of `get` without its report, or a CRDT. */
+/** The state of a key: either a `get` result without the `report` field, or a CRDT. */
 export type KeyState = WithoutReport<GetResult> | Merged;
 
 export function keyStateOf(response: GetResponse): KeyState {

@@ -10,7 +10,7 @@ import { backoffMs } from './backoff.ts';
 import { pause, resolvedOrAborted } from './waiting.ts';
 
 /**
- * The outcome of a write by the holder. `refused` means that the holder has lost the key, and `failed` that the outcome is unknown.
+ * The outcome of a write by the lease holder. `refused` means that the lease is lost. `failed` means that the outcome is unknown.
  */
 export type HolderWrite = 'done' | 'refused' | 'failed';
 
@@ -24,13 +24,13 @@ export interface LeaseKey<Failure extends LeaseFailure> {
   /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
   put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
   /**
-   * Extends the key's lifetime. The caller omits `renewal` while it is acquiring the lease. This method may throw only if `renewal`
-   * is omitted.
+   * Extends the key's TTL. `renewal` is omitted while the lease is being acquired, and only then may this method throw. During a
+   * renewal, it reports errors through its return value.
    */
   touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
   /** Reports whether the failed write may have been applied. */
   isUncertain(failure: Failure): boolean;
-  /** Reports whether a node restart, a leader change or an overload can cause this error. */
+  /** Reports whether the error may be caused by a temporary condition: a node restart, a leader change or an overload. */
   isTransient(error: unknown, isFirstTry: boolean): error is Failure;
 }
 
@@ -40,23 +40,24 @@ export interface AcquireOptions<Failure> {
   readonly waitMs: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * If true, a lease whose put was slow is renewed before it is returned. Use this if the caller needs most of the TTL to remain.
+   * If true and the put that acquired the lease was slow, the lease is renewed before it is returned. Use this if the caller needs
+   * most of the TTL to remain.
    */
   readonly renewsSlowPut?: boolean;
-  /** Called when transient failures begin, once for each series of failures. It isn't called if `waitMs` has already elapsed. */
+  /** Called on the first of a series of consecutive transient failures, unless `waitMs` has already elapsed. */
   readonly onFailing?: (failure: Failure) => void;
 }
 
-/** The result when the caller stopped waiting before the lease was acquired. */
+/** Returned when the wait ends before the lease could be acquired. */
 export interface NotAcquired<Failure> {
-  /** Why the last try failed. Undefined if another client held the key. */
+  /** Why the last attempt failed. Undefined if another client held the key. */
   readonly failure: Failure | undefined;
   /** True if one of the puts may have been applied. */
   readonly isUncertain: boolean;
   readonly tries: number;
 }
 
-/** A lease is renewed after this fraction of its lifetime, so that it survives two failed renewals. */
+/** The fraction of the TTL after which a lease is renewed. This leaves enough time for two renewals to fail. */
 const renewAfter = 0.3;
 
 /** A lease that has been acquired. It expires unless `keep` is running. */
@@ -77,7 +78,7 @@ export class Lease {
     return this.#renewedMs + this.ttlMs;
   }
 
-  /** Renews the lease until `signal` is aborted. Resolves earlier if the lease is lost, or has only `marginMs` left. */
+  /** Keeps renewing the lease until `signal` is aborted, the lease is lost, or the lease is within `marginMs` of expiring. */
   async keep(signal: AbortSignal, marginMs = 0, onRenewed?: () => void): Promise<void> {
     const intervalMs = this.ttlMs * renewAfter;
     let nextMs = this.#renewedMs + intervalMs;
@@ -120,7 +121,7 @@ export async function acquireLease<Failure extends LeaseFailure>(
     const nowMs = performance.now();
     const isSlow = renewsSlowPut === true && nowMs >= putSentMs + ttlMs * renewAfter;
     if (put === 'applied' && !isRetry && !isSlow) return new Lease(key, ttlMs, putSentMs);
-    // A replayed or slow response can arrive after the lease has ended, so only a touch proves that the lease is still held.
+    // If the put was retried or slow, the lease may have expired by now. Renew it to confirm that it is still held.
     const touch = await key.touch();
     isUncertain = touch === 'failed';
     return touch === 'done' ? new Lease(key, ttlMs, nowMs) : undefined;

@@ -1,4 +1,4 @@
-/** A lock is a key that its holder writes and keeps renewing. It expires if the holder dies. See `lease.ts` for the protocol. */
+/** A lock is a key that its holder writes and keeps renewing. The key expires if the holder dies. See `lease.ts` for details. */
 
 import { hostname } from 'node:os';
 import type { Client } from './client.ts';
@@ -93,14 +93,14 @@ interface LockCall {
   readonly ttlMs: number;
   /** The timeout of one operation. */
   readonly timeoutMs: number;
-  /** Applies only while the lock is being acquired. */
+  /** Cancels requests only while the lock is being acquired. */
   readonly signal: AbortSignal | undefined;
 }
 
-/** Sends the requests of a lease through a client. */
+/** Uses a client to send the requests that acquire and renew a lease. */
 class LockKey implements LeaseKey<KindredError> {
   readonly name: string;
-  /** The result of the last put that had a response. */
+  /** The result of the last put that received a response. */
   lastPut!: CompareResult;
   /** The failure of a put that may have been applied. It holds the request ID for the retry. */
   uncertainPut: KindredError | undefined;
@@ -141,7 +141,7 @@ class LockKey implements LeaseKey<KindredError> {
     } catch (error) {
       if (isOver(error)) return 'refused';
       if (renewal === undefined) throw error;
-      // Zero attempts means that the client is closed and can never renew the lock.
+      // An error with zero attempts means that the client is closed, so it can never renew the lock.
       return (error as KindredError).attempts === 0 ? 'refused' : 'failed';
     }
   }
@@ -165,7 +165,7 @@ class LockKey implements LeaseKey<KindredError> {
     const isUnavailable = code === 'UNAVAILABLE' || code === 'DEADLINE_EXCEEDED';
     if (detail !== undefined)
       return isUnavailable || code === 'ABORTED' || reason === 'NODE_OVERLOADED' || reason === 'DISK_FULL';
-    // If the first try reaches no node, the address or the TLS settings are probably wrong.
+    // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
     if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
     return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
   }

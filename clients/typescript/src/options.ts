@@ -42,14 +42,14 @@ export type BlindWrite = 'OVERWRITE' | 'ADD_SIBLING' | 'REJECT';
 /** Whether acknowledgments from fallback nodes count toward the consistency level. */
 export type Handoff = 'STRICT' | 'SLOPPY';
 
-/** How durable a write must be on a replica before its acknowledgment counts. */
+/** How durable a write must be before a replica's acknowledgment counts toward the consistency level. */
 export type Durability = 'BUFFERED' | 'SYNC_ONE' | 'SYNC_QUORUM';
 
 /** Options that every call accepts. */
 export interface CallOptions {
   /** Cancels the operation. A write that was in flight has the outcome UNKNOWN. */
   readonly signal?: AbortSignal | undefined;
-  /** The time limit in milliseconds, including retries. Default: the client's setting. */
+  /** The timeout in milliseconds, including retries. Default: the client's setting. */
   readonly timeoutMs?: number | undefined;
   /** The maximum number of attempts. Default: the client's setting. */
   readonly attempts?: number | undefined;
@@ -64,9 +64,12 @@ export interface ReadOptions {
   /** The result must include every write that this context covers. Otherwise, the read fails with CONTEXT_NOT_REACHED. */
   readonly minContext?: Context | undefined;
   readonly onConflict?: ConflictMode | undefined;
-  /** Omits the data of values from the result. */
+  /** Returns each value without its `data` bytes. */
   readonly omitData?: boolean | undefined;
-  /** Weaker levels to accept, in order, if the requested level can't be met. `report.achieved` holds the level that was met. */
+  /**
+   * Weaker consistency levels to try, in order, if the requested level can't be met. `report.achieved` holds the level that was
+   * met.
+   */
   readonly fallback?: readonly ConsistencyLevel[] | undefined;
 }
 
@@ -116,7 +119,7 @@ export interface TouchOptions extends WriteOptions, CallOptions {
   readonly never?: boolean | undefined;
 }
 
-/** Options for every item of a batch read. `minContext` is excluded because a context belongs to a single key. */
+/** Options that apply to every item of a batch read. `minContext` is excluded because a context belongs to a single key. */
 export interface BatchGetOptions extends Omit<ReadOptions, 'minContext'>, CallOptions {}
 /** Defaults for the items of a batch write. Each item gets its own request ID, derived from `requestId` if that is set. */
 export interface BatchWriteOptions extends WriteOptions, CallOptions {}

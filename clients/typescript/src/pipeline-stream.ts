@@ -1,4 +1,4 @@
-/** One stream of a pipeline, to one endpoint. */
+/** A pipeline's stream to a single endpoint. */
 
 import type { StubCall } from './attempts.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -98,7 +98,7 @@ export class PipelineStream {
     for (const operation of this.#queue) operation.failed(unsent, this.#endpoint);
   }
 
-  /** Yields messages. Operations accumulate for the next message while one is being written. */
+  /** Yields the request messages. Operations that are added while a message is being written go into the next message. */
   async *#messages(): AsyncGenerator<PipelineRequest, void, undefined> {
     for (;;) {
       const operations = this.#take();

@@ -61,7 +61,7 @@ export class Pipeline {
   readonly #streams = new Map<Endpoint, PipelineStream>();
   /** Operations that are sent, queued on a stream, or waiting to retry. */
   readonly #inFlight = new Set<DispatchedOperation>();
-  /** Operations over the in-flight limit, in call order. */
+  /** Operations that are waiting because the in-flight limit has been reached, in call order. */
   readonly #waiting = new Set<DispatchedOperation>();
   /** The endpoint that receives all operations of the current event-loop iteration, so that they can be sent as one message. */
   #current: Endpoint | undefined;
@@ -167,7 +167,7 @@ export class Pipeline {
     return this.close();
   }
 
-  /** Reports the result's cluster map version to direct routing. */
+  /** Passes the result's cluster map version to the routing cache, so that it can refresh a stale placement table. */
   #seen<Result extends GetResult | WriteResult>(bucket: string, result: Result): Result {
     this.#routing?.seen(bucket, result.report.topologyEpoch);
     return result;

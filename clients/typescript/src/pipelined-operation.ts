@@ -42,7 +42,10 @@ export interface OperationFields<Result> {
   readonly valueSize: number;
 }
 
-/** A generous estimate of an operation's size without its key and value: IDs, lengths, options and a context. */
+/**
+ * A generous estimate of the bytes that an operation needs in addition to its key and value, for IDs, lengths, options and a
+ * context.
+ */
 const OVERHEAD_BYTES = 512;
 
 /** One operation in a pipeline, including its retries. */

@@ -1,6 +1,6 @@
 /**
- * The retry loop of streams that resume where they were interrupted. The `kindred` command runs this module on its own transport, so
- * it must not import gRPC or generated code.
+ * The retry loop for resumable streams. The `kindred` CLI uses this module with its own transport, so the module must not import
+ * gRPC or generated code.
  */
 
 import { backoffMs } from './backoff.ts';
@@ -10,7 +10,7 @@ import { pause } from './waiting.ts';
 export interface ResumableStream<Message, Failure> {
   /** Connects within `connectMs`, yields the messages of one call, and returns why the call ended. */
   open(connectMs: number): AsyncGenerator<Message, Failure, undefined>;
-  /** The shortest wait before the next call, or undefined if the failure is permanent. */
+  /** Returns the minimum delay before the next call, or undefined if the failure is permanent. */
   retryAfterMs(failure: Failure): number | undefined;
 }
 

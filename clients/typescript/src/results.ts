@@ -30,7 +30,7 @@ export interface ReadReport {
   readonly achieved: ConsistencyLevel | undefined;
   readonly replicasAsked: number;
   readonly replicasAnswered: number;
-  /** The number of replicas that already had the returned state. */
+  /** The number of replicas that already had the state that the read returned. */
   readonly replicasAgreed: number;
   readonly repairStarted: boolean;
   /** The ID of the node that coordinated the read. */
@@ -47,7 +47,7 @@ export interface WriteReport {
   readonly acked: number;
   /** The number of hints stored for unavailable replicas. */
   readonly hinted: number;
-  /** The number of acknowledgments in `acked` that followed an fsync. */
+  /** How many of the replicas counted in `acked` had fsynced the write before acknowledging it. */
   readonly synced: number;
   /** True if the server recognized the request ID and returned the result of the earlier write. */
   readonly replayed: boolean;
@@ -58,7 +58,7 @@ export interface WriteReport {
 }
 
 interface ReadResult {
-  /** Covers every stored version, including deletions. */
+  /** A context that covers every stored version, including deletions. */
   readonly context: Context;
   readonly report: ReadReport;
   /** Identifies this state of the key, and increases with every write. Undefined unless the bucket is linearizable. */
@@ -90,7 +90,7 @@ export type GetResult = Found | Conflict | Absent;
 
 /** The result of a successful put or delete. */
 export interface WriteResult {
-  /** Covers this write and the versions that it superseded. */
+  /** A context that covers this write and the versions that it superseded. */
   readonly context: Context;
   /** The identifier of the version that this write created. */
   readonly dot: Dot;

@@ -31,8 +31,8 @@ export interface StreamCalls {
 /** Options for a scan or watch. */
 export interface StreamOptions extends Pick<CallOptions, 'signal'> {
   /**
-   * How many milliseconds to keep trying to resume an interrupted stream. Each message resets the limit. Default: the client's
-   * timeout.
+   * How many milliseconds to keep trying to resume an interrupted stream. The timer is reset whenever a message arrives. Default:
+   * the client's timeout.
    */
   readonly timeoutMs?: number | undefined;
 }

@@ -21,7 +21,7 @@ export interface KeyPlacement {
 /** xxh64 of bytes, seed 0. */
 type Hash64 = (bytes: Uint8Array) => bigint;
 
-/** The only hash function that this client supports, as the placement response names it. */
+/** The name of the only hash function that this client supports, as it appears in the placement response. */
 const HASH = 'xxh64';
 const REFRESH_MS_MIN = 1000;
 
@@ -137,7 +137,7 @@ export class Routing {
   #refresh(known: BucketTable): void {
     if (performance.now() - known.fetchedMs < REFRESH_MS_MIN) return;
     this.#fetch(known).catch(() => {
-      // A later operation tries again.
+      // Ignore the error. A later operation will fetch the table again.
     });
   }
 

@@ -28,16 +28,16 @@ export interface CountOptions
 export interface ScanOptions extends CountOptions {
   /** The maximum number of keys to return. */
   readonly limit?: number | undefined;
-  /** Returns keys in descending order. Requires a group, because other keys have no useful order. */
+  /** Returns keys in descending order. Requires a key group, because keys are sorted only within a group. */
   readonly reverse?: boolean | undefined;
-  /** The {@link Scan.resumeToken} of an earlier scan of the same keys, from which to resume. */
+  /** Resumes an earlier scan of the same keys. Pass that scan's {@link Scan.resumeToken}. */
   readonly resumeToken?: string | undefined;
 }
 
 /** Options for a scan that yields values. */
 export interface ScanValuesOptions extends ScanOptions {
   readonly onConflict?: Exclude<ConflictMode, 'FAIL'> | undefined;
-  /** Omits the data of values from the results. */
+  /** Returns each value without its `data` bytes. */
   readonly omitData?: boolean | undefined;
 }
 
@@ -47,7 +47,7 @@ export interface ScanProgress {
   readonly fraction: number;
   /** The number of keys found. */
   readonly rows: number;
-  /** The total size of those keys, plus their values if the scan yields values. */
+  /** The total size of the keys found. If the scan yields values, their size is included. */
   readonly bytes: number;
 }
 
@@ -62,8 +62,9 @@ export class FoundValue extends FoundKey {
 }
 
 /**
- * A scan, to be consumed with `for await`. It yields each key once: in byte order for a group, and otherwise in no useful order. It
- * reads only as fast as the loop consumes keys. A second loop resumes from {@link resumeToken}. Throws KindredError.
+ * A scan, to be consumed with `for await`. It yields each key once. The keys of a group arrive in byte order, and other keys in
+ * arbitrary order. The scan reads only as fast as the loop consumes keys. If you iterate again, the scan resumes from {@link
+ * resumeToken}. Throws KindredError.
  */
 export class Scan<Row> implements AsyncIterable<Row> {
   readonly #calls: StreamCalls;
@@ -88,8 +89,8 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 
   /**
-   * A token that resumes the scan on any node, starting where your loop left off. The server sends only one token for many keys, so
-   * a resumed scan may repeat some keys. If the scan stopped at its `limit`, no key is repeated.
+   * A token that resumes the scan on any node, starting where your loop left off. The server doesn't send a token with every key,
+   * so a resumed scan may repeat some keys. If the scan stopped at its `limit`, no key is repeated.
    */
   get resumeToken(): string {
     return tokenText(this.#request.resumeToken);

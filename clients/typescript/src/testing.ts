@@ -14,7 +14,7 @@ export type ResolverLaw =
   | 'total'
   /** The order of the versions does not matter. */
   | 'commutative'
-  /** Resolving some versions first, then the result with the rest, equals resolving them all at once. */
+  /** Resolving the versions in stages gives the same result as resolving them all at once. */
   | 'associative'
   /** A duplicate value doesn't change the result. */
   | 'idempotent';
@@ -23,7 +23,7 @@ export type ResolverLaw =
 export interface ResolverCheckOptions {
   /** The number of cases to try for each law. Default: 300. */
   readonly runs?: number | undefined;
-  /** The seed of a failed check, to reproduce it. Default: a random seed. */
+  /** The random seed. Pass the seed of a failed check to reproduce the failure. Default: a new seed. */
   readonly seed?: number | undefined;
   /** Compares two results. Default: equal bytes, content type and metadata. */
   readonly equals?: ((a: Value, b: Value) => boolean) | undefined;
@@ -33,9 +33,9 @@ export interface ResolverCheckOptions {
 export interface ResolverCounterexample {
   readonly law: ResolverLaw;
   readonly versions: readonly Version[];
-  /** The two results that differ, where undefined means an absent key. Empty for `total`. */
+  /** The two results that should have been equal. `undefined` means an absent key. Empty if the violated law is `total`. */
   readonly results: readonly (Value | undefined)[];
-  /** The error that the resolver threw, for `total`. */
+  /** The error that the resolver threw, if the violated law is `total`. */
   readonly thrown: unknown;
   readonly seed: number;
   /** A human-readable summary. */
@@ -77,7 +77,7 @@ export function assertResolver(...args: Parameters<typeof checkResolver>): void 
 
 type Resolve = (versions: readonly Version[]) => Value | undefined;
 
-/** The sides of an equation that must hold for any three versions. */
+/** A resolver law, written as an equation. For any three versions, all results that `sides` returns must be equal. */
 interface Law {
   readonly law: ResolverLaw;
   readonly sides: (resolve: Resolve, versions: Three) => readonly (Value | undefined)[];

@@ -27,7 +27,7 @@ export interface Node {
   readonly datacenter: string;
   readonly zone: string;
   readonly state: NodeState;
-  /** The fraction of all keys that the node stores, from 0 to 1. The fractions of all nodes add up to N. */
+  /** The fraction of all keys that the node stores, from 0 to 1. The sum over all nodes equals the replication factor. */
   readonly ownedFraction: number;
   /** The node's Kindred release. Empty if not yet known. */
   readonly version: string;

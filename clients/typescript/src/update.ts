@@ -45,7 +45,7 @@ export interface UpdateOptions extends Expiry, CallOptions {
   readonly write?: Omit<WriteOptions, 'requestId'> | undefined;
   /** The resolver for this key's siblings. Default: the client's resolver for the bucket. */
   readonly resolver?: Resolver | undefined;
-  /** The maximum number of writes, including lost races and resolutions. Default: limited only by `timeoutMs`. */
+  /** The maximum number of writes, including those that lose a race or merge siblings. Default: limited only by `timeoutMs`. */
   readonly updateAttempts?: number | undefined;
 }
 
@@ -61,7 +61,7 @@ export interface UpdateResult {
   readonly versionsHeld: number;
 }
 
-/** The operations that an update uses, from a client or a session. */
+/** The key operations that an update calls. Either a client or a session provides them. */
 export interface KeyOperations {
   get(options: GetOptions): Promise<GetResult>;
   put(value: ValueLike, options: PutOptions): Promise<WriteResult>;
@@ -77,7 +77,7 @@ export async function updateKey(
   return new Update(key, options).run(change);
 }
 
-/** The error reasons that mean that the change was definitely not applied and that rereading the key may help. */
+/** Error reasons for which the change was definitely not applied, and may succeed after the key is read again. */
 const lostRace: ReadonlySet<ErrorReason> = new Set([
   'TOO_MANY_SIBLINGS',
   'CONFLICT',
@@ -85,7 +85,7 @@ const lostRace: ReadonlySet<ErrorReason> = new Set([
   'CONTEXT_NOT_REACHED',
 ]);
 
-/** An update must see everything that its write supersedes, regardless of the client's read defaults. */
+/** Read options that override the client's defaults. An update must read the data of every version that it will supersede. */
 const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
 
 const neverAborted = new AbortController().signal;
@@ -135,7 +135,7 @@ class Update {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
     let ours = written.dot;
-    // The pause lets one of the concurrent updates resolve the siblings for all of them.
+    // Pause first, so that one of the concurrent updates has time to resolve the siblings and the others don't have to.
     while (left.versionsHeld > 1 && resolver !== undefined && (await this.#pause())) {
       const { context } = left;
       const found = await this.#afterWrite([], context, () => this.#read(context));
@@ -156,7 +156,7 @@ class Update {
       this.#attempts += 1;
       const resolution = await this.#afterWrite(versions, found.context, async () => {
         try {
-          // Merging must not make any of the values expire earlier.
+          // Keep the expiration time, so that the merged value doesn't expire before any of the siblings would have.
           return await this.#write(merged.value, found.context, { keepExpiry: true });
         } catch (error) {
           if (isLostRace(error)) return undefined;
@@ -258,7 +258,7 @@ function isLostRace(error: unknown): boolean {
   );
 }
 
-/** Reports whether the writer of a version with this clock had seen the dot. */
+/** Reports whether the vector clock covers the dot. */
 function covers(clock: readonly Dot[], { replica, epoch, counter }: Dot): boolean {
   return clock.some((seen) => seen.replica === replica && seen.epoch === epoch && seen.counter >= counter);
 }

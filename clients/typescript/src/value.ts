@@ -39,7 +39,7 @@ export class Value {
     return new TextDecoder().decode(this.data);
   }
 
-  /** Parses the content as JSON. Throws SyntaxError if it is invalid. The `Content` type isn't checked. */
+  /** Parses the content as JSON. Throws SyntaxError if it is invalid. The result isn't validated against the type parameter. */
   json<Content = unknown>(): Content {
     return JSON.parse(this.text()) as Content;
   }

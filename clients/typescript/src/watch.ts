@@ -20,9 +20,9 @@ export interface WatchOptions extends KeyRange, StreamOptions {
   readonly key?: Key | undefined;
   /** Delivers the current state of every key at the start and after each gap. Default: false. */
   readonly includeCurrent?: boolean | undefined;
-  /** Omits the data of values from the events. */
+  /** Delivers each value without its `data` bytes. */
   readonly omitData?: boolean | undefined;
-  /** The {@link Watch.resumeToken} of an earlier watch of the same keys, from which to resume. Default: start from now. */
+  /** Resumes an earlier watch of the same keys. Pass that watch's {@link Watch.resumeToken}. Default: start from now. */
   readonly resumeToken?: string | undefined;
 }
 
@@ -58,8 +58,8 @@ export class KeyChange extends FoundKey {
 export type WatchEvent = KeyChange | { readonly kind: 'gap' } | { readonly kind: 'synced' };
 
 /**
- * A stream of changes, to be consumed with `for await`. To stop it, leave the loop or abort the signal. A second loop resumes from
- * {@link resumeToken}. Throws KindredError.
+ * A stream of changes, to be consumed with `for await`. To stop it, break out of the loop or abort the signal. If you iterate
+ * again, the watch resumes from {@link resumeToken}. Throws KindredError.
  */
 export class Watch implements AsyncIterable<WatchEvent> {
   readonly #calls: StreamCalls;

@@ -11,7 +11,7 @@ import { CallFailure, callFailure } from './failure.ts';
 import { CallError, type ConnectionOptions, NodeConnection } from './node-connection.ts';
 import type { TokenSource } from './token-source.ts';
 
-/** A method as `src/gen` defines it. */
+/** A gRPC method definition, as generated in `src/gen`. */
 interface Method {
   readonly name: string;
   // biome-ignore lint/suspicious/noExplicitAny: the request of any method
@@ -20,7 +20,7 @@ interface Method {
   readonly responseType: { decode(response: Uint8Array): unknown };
 }
 
-/** Callers pass a service's definition, so that a command loads only the services that it calls. */
+/** A gRPC service definition. The caller supplies it, so that each command loads only the services that it needs. */
 interface Service<Methods> {
   readonly fullName: string;
   readonly methods: Methods;
@@ -35,7 +35,7 @@ type UnaryCall = <Methods, Name extends keyof Methods>(
   request: RequestOf<Methods[Name]>,
 ) => Promise<ResponseOf<Methods[Name]>>;
 
-/** The node that one attempt calls. */
+/** The target node of one attempt. */
 export interface Node {
   readonly endpoint: string;
   readonly call: UnaryCall;
@@ -43,7 +43,7 @@ export interface Node {
 
 interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
   readonly token?: string | TokenSource | undefined;
-  /** Finds the entry of the clusters file that has certificates for an endpoint. */
+  /** Returns the name of a cluster in the clusters file that has TLS settings for this endpoint. */
   readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
 }
 
@@ -223,14 +223,14 @@ export class ClusterClient {
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
         const failure = mayHaveHappened ? error.afterUnknown() : error;
-        // An error that the user has to fix is more useful than a report that another node is down.
+        // Keep an earlier configuration or overload error, because it is more useful than a report that this node is unreachable.
         const saysLess =
           (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
           failure.reason === 'CONNECTION' &&
           !failure.isMistake;
         if (!saysLess || failure.outcome === 'unknown') last = failure;
-        // Try the next node after an overload error too. A node also returns that error if it can't load the identity provider's
-        // keys.
+        // Also fail over on NODE_OVERLOADED. That reason covers both an overloaded node and one that can't load the identity
+        // provider's keys.
         const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
         if (!mayWorkElsewhere || (isOnce && error.outcome === 'unknown')) break;
         if (error.outcome === 'unknown') mayHaveHappened = true;

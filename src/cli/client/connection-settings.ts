@@ -67,7 +67,8 @@ export async function connectionSettings(
     ]),
   ) as Pick<TargetFlags, (typeof fileNames)[number]>;
   const token = flags.token ?? (usesEnvironment ? said('KINDRED_TOKEN') : undefined);
-  // The default cluster applies if no endpoint or TLS file is given. A token doesn't count, because it only identifies the caller.
+  // Use the default cluster if no endpoint or TLS file is given. A token alone doesn't override it, because a token identifies the
+  // caller rather than the cluster.
   const saysNothing =
     flags.endpoint.length === 0 &&
     endpoint === undefined &&
@@ -88,7 +89,7 @@ async function secureClusterAt(
   endpoint: string,
   environment: Terminal['environment'],
 ): Promise<string | undefined> {
-  // This lookup only adds advice to another error, so a missing or invalid file must not replace that error.
+  // This lookup only adds advice to a connection error. Ignore a missing or invalid file, so that the original error is reported.
   const file = await readClusters(clustersPath(environment)).catch(() => undefined);
   return Object.entries(file?.clusters ?? {}).find(
     ([, { endpoints, ca, cert }]) => endpoints?.includes(endpoint) && (ca ?? cert) !== undefined,

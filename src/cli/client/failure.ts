@@ -61,7 +61,7 @@ export class CallFailure extends Error {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }
 
-  /** True if connecting can't succeed until the user fixes a certificate, a clock or the settings. */
+  /** True if the connection failed because of a misconfiguration that the user must fix, such as a bad certificate or clock. */
   get isMistake(): boolean {
     return (
       this.reason === 'CONNECTION' && /^the (certificate of the node|port uses plaintext)/.test(this.message)
@@ -94,7 +94,7 @@ export function callFailure(
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&
     !message.includes(` vs ${RESPONSE_BYTES_MAX})`);
-  // Without a detail, no Kindred node produced the error. Report "not applied" only if the request can't have been executed.
+  // An error without a detail didn't come from a Kindred node. Report "not applied" only if the request was certainly not executed.
   const notApplied = !error.sent || tooLarge || code === 'INVALID_ARGUMENT' || code === 'UNIMPLEMENTED';
   const through = proxy === undefined ? '' : ` (through the proxy ${proxy.address} from $${proxy.variable})`;
   return new CallFailure(

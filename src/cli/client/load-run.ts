@@ -1,4 +1,4 @@
-/** Generates load with a fixed number of operations in flight for a fixed time, and measures it at the client. */
+/** Generates load by keeping a fixed number of operations in flight for a fixed time, and measures client-side performance. */
 
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
@@ -41,7 +41,7 @@ export interface LoadResult {
     readonly p999: number;
     readonly max: number;
   };
-  /** Counts by code and reason, such as `UNAVAILABLE NOT_ENOUGH_REPLICAS`. */
+  /** The number of failures for each status code and reason, such as `UNAVAILABLE NOT_ENOUGH_REPLICAS`. */
   readonly failures: Readonly<Record<string, number>>;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A minimal gRPC client on node:http2, because grpc-js takes longer to load than the rest of a `kindred get` takes to run
- * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
+ * A minimal gRPC client built on node:http2. The CLI avoids grpc-js, because loading it would more than double the run time of
+ * `kindred get`. See https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
  */
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
@@ -66,7 +66,7 @@ export class NodeConnection {
   /** Calls a unary method, and returns the encoded response. Throws CallError. */
   async call(path: string, request: Uint8Array): Promise<Uint8Array> {
     const { timeoutMs } = this.#options;
-    // The server normally times out first, with a more detailed error. This signal covers a server that doesn't.
+    // The server normally times out first and returns a more detailed error. This signal is a fallback in case it doesn't.
     const giveUp = AbortSignal.timeout(timeoutMs + responseGraceMs);
     this.#session ??= this.#connect();
     const stream = this.#open(await this.#session, path, { 'grpc-timeout': `${timeoutMs}m` });
@@ -160,7 +160,7 @@ export class NodeConnection {
       this.#socket = socket;
       const session = connectHttp2(`${tls === undefined ? 'http' : 'https'}://${this.#endpoint}`, {
         createConnection: () => (tls === undefined ? socket : secureSocket(socket, this.#endpoint, tls)),
-        // No limit is needed, because each command limits the data that it has in flight.
+        // Disable Node's memory limit for the session. Each command already bounds the data that it has in flight.
         maxSessionMemory: Number.MAX_SAFE_INTEGER,
         settings: { enablePush: false, initialWindowSize: windowBytes },
       });
@@ -189,7 +189,7 @@ async function sendMessages(stream: ClientHttp2Stream, requests: AsyncIterable<U
   stream.end();
 }
 
-/** Drops the connection if a ping goes unanswered, because a machine that has disappeared never closes it. */
+/** Drops the connection if a ping goes unanswered. If the remote machine dies, the connection would otherwise stay open. */
 function keepAlive(session: ClientHttp2Session, intervalMs: number): void {
   let isAcknowledged = true;
   const timer = setInterval(() => {

@@ -70,7 +70,7 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   return done && left === 0 ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
 }
 
-/** Options that apply only to a single key. If one is present, KEY was probably an unset shell variable. */
+/** Options that apply only to a single key. If one is used without KEY, the user probably passed an unset shell variable as KEY. */
 const optionsOfOneKey = [
   'level',
   'replicas',

@@ -88,7 +88,7 @@ const blindWrites: Readonly<Record<string, BlindWrite>> = {
   reject: BlindWrite.BLIND_WRITE_REJECT,
 };
 
-/** A longer timeout is pointless, because nodes apply their own maximum, which is a few seconds by default. */
+/** The maximum for `--timeout`. Nodes apply their own limit anyway, which is a few seconds by default. */
 const TIMEOUT_MS_MAX = 3_600_000;
 /** The hard limit, which no bucket setting can raise. */
 const VALUE_BYTES_MAX = 1024 * 1024;
@@ -200,7 +200,7 @@ export interface ConditionFlags {
 
 const CONDITION_NAMES = ['ifAbsent', 'ifPresent', 'ifRevision', 'ifValue'];
 
-/** Adds the conditions, which are mutually exclusive. */
+/** Adds the mutually exclusive `--if-...` options for conditional writes. */
 export function addConditionOptions(command: Command): Command {
   const options = [
     new Option('--if-absent', 'write only if the key has no value'),
@@ -400,7 +400,7 @@ export function parseCount(text: string): number {
 export function strengthOf(
   flags: StrengthFlags,
 ): { $case: 'consistency'; value: ConsistencyLevel } | { $case: 'replicas'; value: number } | undefined {
-  // A larger number can't be encoded. The node checks smaller ones against the bucket.
+  // The count must fit in a uint32. The node then validates it against the bucket's replication factor.
   if (flags.replicas !== undefined && flags.replicas >= 2 ** 32)
     throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the replication factor`);
   if (flags.replicas !== undefined) return { $case: 'replicas', value: flags.replicas };

@@ -5,7 +5,7 @@ import { KeyValueServiceDefinition, type ScanRequest, type ScanResponse } from '
 import type { ClusterClient } from './client.ts';
 import { CallFailure } from './failure.ts';
 
-/** A stream fails if it has been interrupted for this long. */
+/** How long to keep trying to resume an interrupted stream before giving up. */
 const interruptedMsMax = 60_000;
 /** The minimum wait after every endpoint has been tried, so that retries don't add load to a struggling cluster. */
 const retryMsMin = 500;
@@ -57,9 +57,9 @@ export async function* resumedStream<Message>(
   }
 }
 
-/** A node usually reports a scan's progress every second. */
+/** How long a scan waits for a message before it reconnects. A node normally reports progress every second. */
 const scanSilentMsMax = 60_000;
-/** The status codes that mean that too few replicas responded or that the nodes are busy. */
+/** Status codes that indicate busy nodes or too few responding replicas. */
 const transientScanCodes: readonly string[] = [
   'UNAVAILABLE',
   'ABORTED',

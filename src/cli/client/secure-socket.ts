@@ -25,7 +25,7 @@ export function secureSocket(socket: Socket, endpoint: string, tls: ClientTls): 
     minVersion: 'TLSv1.2',
     // By default, Node trusts only its bundled list and NODE_EXTRA_CA_CERTS, and ignores the trust store of the machine.
     ca: tls.ca ?? [...getCACertificates('default'), ...getCACertificates('system')],
-    // The file may contain only the issuing CA, without its root.
+    // Allow the CA file to contain an intermediate CA without the root certificate.
     allowPartialTrustChain: tls.ca !== undefined,
     cert: tls.cert,
     key: tls.key,

@@ -6,7 +6,7 @@ import { UsageError } from '../output/terminal.ts';
 /** Returns the token to send now. */
 export type TokenSource = () => string;
 
-/** The highest value of limits.header_bytes_max. */
+/** The maximum token length. It equals the largest allowed value of the limits.header_bytes_max setting. */
 const lengthMax = 64 * 1024;
 
 /** Parses the value of `--token`. `@path` keeps the token out of the process list. Throws UsageError. */
@@ -37,7 +37,8 @@ function fileSource(path: string): TokenSource {
       const next = versionNow();
       if (next !== version) [token, version] = [read(), next];
     } catch {
-      // The file is missing or empty while it is being replaced. Keep the previous token. If it has expired, the node rejects it.
+      // The file may be briefly missing or empty during rotation, so keep the previous token. The node rejects it if it has
+      // expired.
     }
     return token;
   };

@@ -264,7 +264,7 @@ function wildcardWarnings(grant: Grant): string[] {
   ];
 }
 
-/** Granting access to a bucket before creating it is valid, so a missing bucket is only worth a warning. */
+/** Returns a warning for each bucket that doesn't exist. This isn't an error, because access can be granted in advance. */
 async function missingBucketWarnings(client: ClusterClient, names: readonly string[]): Promise<string[]> {
   const warnings: string[] = [];
   for (const name of new Set(names.filter(isBucketName))) {
@@ -291,7 +291,7 @@ interface PreparedChange {
   readonly warnings?: readonly string[];
 }
 
-/** Makes one change, and prints `done`. The change is safe to retry if its outcome is unknown. */
+/** Applies one change to the access rules, and prints the message `done`. The change is safe to retry if its outcome is unknown. */
 export function changeAccess(run: CommandRun, change: Change, done: string): Promise<void> {
   return applyChange(run, async () => ({ change, done }));
 }

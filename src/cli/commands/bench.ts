@@ -34,7 +34,7 @@ interface BenchFlags extends ConnectionFlags, StrengthFlags {
 
 const VALUE_BYTES_MAX = 1024 * 1024;
 const CONCURRENCY_MAX = 10_000;
-/** A much longer duration would overflow the timers. */
+/** The maximum for `--duration`. A much longer duration would overflow Node's timers. */
 const DURATION_MS_MAX = 3_600_000;
 
 export function addBenchCommand(program: Command, context: CommandContext): void {

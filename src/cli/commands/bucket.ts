@@ -27,9 +27,7 @@ interface UpdateFlags extends SettingFlags {
   readonly watch?: boolean;
 }
 
-/**
- * Guards against a server that returns pages forever. One page is normally enough, because it fits the maximum of 1,000 buckets.
- */
+/** Guards against a server that returns pages forever. One page normally holds all buckets, because there can be at most 1,000. */
 const PAGES_MAX = 10;
 
 export function addBucketCommands(program: Command, context: CommandContext): void {

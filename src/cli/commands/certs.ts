@@ -15,7 +15,7 @@ interface CertsFlags {
 }
 
 const idPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
-/** 100 years. Some programs reject dates after the year 9999. */
+/** The maximum validity period, 100 years. It is limited because some programs reject dates after the year 9999. */
 const daysMax = 36_500;
 
 export function addCertsCommand(program: Command, context: CommandContext): void {

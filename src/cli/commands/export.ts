@@ -43,9 +43,9 @@ interface ExportState extends RecordSum {
   readonly bytes: number;
   /** The server's resume token as base64. Empty at the start. */
   readonly token: string;
-  /** The options of a plain export. A resumed export must use the same options. */
+  /** The options of a plain (JSON Lines or CSV) export. A resumed export must use the same options. */
   readonly options?: readonly string[];
-  /** How many keys a plain export has left out or simplified, by reason. */
+  /** For a plain export, how many keys were omitted or lost information, by reason. */
   readonly warnings?: Readonly<Partial<Record<Omission | Loss, number>>>;
 }
 

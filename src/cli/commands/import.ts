@@ -52,7 +52,7 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
   const files = names.length === 1 && names[0] === '-' ? [] : names;
   run.whenUnknown = 'resume the import, or run it again';
   for (const file of files) await requireFile(file, flags);
-  // A fragment of an export may start with anything, so --incomplete skips format detection.
+  // A partial export may lack its header, so skip format detection with --incomplete.
   const opened = flags.incomplete === true ? undefined : await openFirst(files, flags, terminal);
   try {
     if (opened !== undefined && !isKindredExport(opened.first.head)) {
@@ -72,7 +72,7 @@ async function runImport(run: CommandRun<ImportFlags>, names: readonly string[])
   }
 }
 
-/** Opens the first input that isn't empty. Its content decides whether rows or records are imported. */
+/** Opens the first nonempty input. Its content determines whether to import plain rows or the full records of a Kindred export. */
 async function openFirst(
   files: readonly string[],
   { encoding }: ImportFlags,

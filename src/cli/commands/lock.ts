@@ -1,4 +1,7 @@
-/** The lock of `kindred lock` is a key in a linearizable bucket. It expires if its holder dies (docs/develop/linearizable.md). */
+/**
+ * `kindred lock` stores the lock as a key in a linearizable bucket. The key expires if its holder dies. See
+ * docs/develop/linearizable.md.
+ */
 
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
@@ -19,7 +22,7 @@ interface LockFlags extends ConnectionFlags {
   readonly wait?: string;
 }
 
-/** A shorter lease could expire before a busy machine renews it. */
+/** The minimum for `--ttl`. On a busy machine, a shorter lease could expire before it is renewed. */
 const TTL_MS_MIN = 1000;
 
 export function addLockCommand(program: Command, context: CommandContext): void {
@@ -47,7 +50,8 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
   const ttlMs = ttlMsOf(flags);
   const waitMs = flags.wait === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(flags.wait, '--wait');
   const lock = new LockKey(client, keyOf(name, flags), ttlMs);
-  // The variable name is unique, so that a job that runs under nested locks carries a separate marker for each lock.
+  // This environment variable marks the job's processes. Its name is unique, so that nested locks don't overwrite each other's
+  // marker.
   const watchdog = new Watchdog(`KINDRED_LOCK_JOB_${randomBytes(8).toString('hex')}`);
   const onFailing = ({ message }: CallFailure): void =>
     terminal.err(`warning: still waiting for the lock ${name} after an error: ${message}\n`);

@@ -65,7 +65,7 @@ async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number
   const nodes = await clusterNodes(client, flags.node);
   if (flags.cancel === true) return await cancelAll(run, nodes);
   const started = await start(client, nodes, bucket, flags);
-  // The counts are the whole purpose of a dry run, so wait for them.
+  // Always wait for a dry run to finish, because its only purpose is to report the number of differences.
   if (flags.watch !== true && flags.dryRun !== true) return tellStarted(run, started);
   return await watchRepair(run, started, run.catchInterrupt());
 }
@@ -253,7 +253,7 @@ function stateText({ state }: LongRunning): string {
     .toLowerCase();
 }
 
-/** Returns the final state, such as `done, without n3`. Skipped peers are named because their replicas may still differ. */
+/** Formats the final state, such as `done, without n3`. It lists any skipped peers, because their data may still be out of sync. */
 function endText(operation: LongRunning): string {
   const state = stateText(operation);
   const skipped = operation.counters['peers_skipped'] ?? 0;

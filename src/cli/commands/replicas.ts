@@ -93,7 +93,7 @@ function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
   ].join('');
 }
 
-/** Translates the call state that the server reports for a replica that didn't respond. */
+/** Converts the server's internal call state, such as `timed-out`, to a readable reason why a replica didn't respond. */
 function noResponseText(message: string): string {
   if (/not-sent/.test(message)) return 'no response: unreachable';
   if (/timed-out/.test(message)) return 'no response: timed out';

@@ -1,6 +1,6 @@
 /**
- * `kindred resolve` writes the chosen value with a context that covers exactly the siblings that it showed. A concurrent write is
- * never lost: it remains as a sibling, and the command reports it.
+ * `kindred resolve` writes the chosen value with a context that covers exactly the siblings shown to the user. A concurrent write
+ * is never lost: it remains as a sibling, and the command reports it.
  */
 
 import { spawnSync } from 'node:child_process';

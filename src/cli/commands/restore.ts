@@ -102,7 +102,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
 
 /** Throws UsageError, with the command to use instead, if `path` is a file. */
 async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
-  // If the path can't be examined, reading the manifest reports why.
+  // Ignore stat errors. Reading the manifest will report the problem.
   if ((await stat(path).catch(() => undefined))?.isFile() !== true) return;
   if (basename(path) === 'backup.json')
     throw new UsageError(
@@ -129,7 +129,7 @@ async function prepare(
   const planned = await planBuckets(client, manifest, names, flags.into);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
-  // Advance the revisions before creating the buckets, because clients may take locks as soon as a bucket exists.
+  // Advance the cluster's revisions past the backup's first, because clients may take locks as soon as a bucket is created.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
   if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
     note(
@@ -159,7 +159,9 @@ async function prepare(
 /** One day. Buckets that aren't linearizable keep tombstones for slightly longer than this. */
 const dayMs = 24 * 3_600_000;
 
-/** A conflict policy can't be changed later, so check it before restoring anything. Throws UsageError. */
+/**
+ * Checks the bucket's conflict policy before anything is restored, because the policy can't be changed later. Throws UsageError.
+ */
 function rejectOtherPolicy(
   { name, exists, had }: PlannedBucket,
   directory: string,

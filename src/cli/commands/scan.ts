@@ -84,7 +84,7 @@ async function scan(run: CommandRun<ScanFlags>, name: 'scan' | 'count'): Promise
   const { client, flags, terminal } = run;
   const request = requestOf(name, flags);
   const lines = new RowLines(terminal, flags);
-  // Keys that scroll by on the terminal already show the progress.
+  // No progress line is needed if the keys are printed to the terminal.
   const showsProgress = name === 'count' || !terminal.outIsTerminal;
   const interrupted = run.catchInterrupt();
   let keys = 0;

@@ -60,7 +60,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         return;
       }
       if (flags.printConfig === true || flags.printAgreement === true) {
-        // `founding` is not a setting, and the output must be usable as a configuration file.
+        // Omit `founding`, which isn't a setting, so that the output can be used as a configuration file.
         const { founding: _, ...config } = loaded.config;
         const text =
           flags.printConfig === true
@@ -144,12 +144,12 @@ async function memberOf(
   return await joinCluster(config, { log, openHttpPort: startHttp }, givenUp);
 }
 
-/** The reason why a running node stops. */
+/** The reason for stopping a running node. */
 type Ending =
   | { readonly kind: 'asked'; readonly signal: string }
   /** The parent process exited without stopping this node. */
   | { readonly kind: 'abandoned' }
-  /** The cluster removed the node after it had transferred all its data. */
+  /** The node has transferred all its data and has been removed from the cluster. */
   | { readonly kind: 'removed' }
   | { readonly kind: 'failed'; readonly error: Error };
 
@@ -207,7 +207,9 @@ function logEnding(log: Logger, end: Ending): number {
   }
 }
 
-/** Drains and closes the node. Returns `code`, or a failure code if `code` was 0 and the shutdown fails. */
+/**
+ * Drains and closes the node, and returns the exit code. That is `code`, except that a failed shutdown turns 0 into an error code.
+ */
 async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: number): Promise<number> {
   const tooLong = setTimeout(() => {
     log.error({ waitedMs: deadlineMs + CLOSE_GRACE_MS }, 'shutdown timed out: exiting anyway');

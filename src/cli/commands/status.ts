@@ -25,7 +25,7 @@ interface StatusFlags extends ConnectionFlags {
 }
 
 const watchMsDefault = 2_000;
-/** Larger clusters don't get the matrix of peer states, because it would be too wide. */
+/** The largest cluster for which the matrix of peer states is shown. With more nodes, it would be too wide. */
 const matrixNodesMax = 12;
 
 export function addStatusCommand(program: Command, context: CommandContext): void {
@@ -189,7 +189,7 @@ function hintsText({ gauges }: NodeReport): string {
   return pending === 0 ? '0' : `${pending} (${bytesText(gauges['hint_bytes'] ?? 0)})`;
 }
 
-/** Returns how long ago the node ran anti-entropy with the peer that has gone the longest without it. */
+/** Formats the time since the node last ran anti-entropy with its least recently synced peer. */
 function comparedText({ gauges }: NodeReport): string {
   const intervalMs = gauges['comparison_interval_ms'];
   const oldestMs = gauges['comparison_oldest_ms'];

@@ -34,7 +34,7 @@ export function addTopCommand(program: Command, context: CommandContext): void {
 
 async function top(run: CommandRun<TopFlags>): Promise<number> {
   const { client, flags } = run;
-  // Request the maximum, because a key that is hot cluster-wide may rank low on each node.
+  // Request as many entries as possible, because a key that is hot cluster-wide may rank low on each individual node.
   const responses = await askNodes(client, await clusterNodes(client, flags.node), (node) =>
     node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
   );

@@ -1,4 +1,4 @@
-/** `kindred update` changes a CRDT. All changes of one command apply together, to one field. */
+/** `kindred update` modifies a CRDT. All changes on one command line are applied together to the same field. */
 
 import type { Command } from 'commander';
 import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';

@@ -25,7 +25,7 @@ interface WatchFlags extends KeyFlags {
   readonly count?: number;
 }
 
-/** A node sends a keepalive every 10 s. The watch reconnects after this much silence. */
+/** How long the watch waits for a message before it reconnects. A node sends a keepalive every 10 seconds. */
 const silentMsMax = 30_000;
 
 export function addWatchCommand(program: Command, context: CommandContext): void {
@@ -66,7 +66,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
   for await (const whole of messages) {
     const changes = whole.changes.slice(0, left);
     left -= changes.length;
-    // If --count cuts off some of the message's changes, keep the previous token so that a resumed watch receives them.
+    // If --count is reached partway through a message, keep the previous token so that a resumed watch gets the remaining changes.
     const message =
       changes.length === whole.changes.length
         ? whole
@@ -85,7 +85,7 @@ function printMessage({ flags, terminal }: CommandRun<WatchFlags>, message: Watc
   }
   if (message.gap) terminal.err(gapText(flags.includeCurrent === true));
   for (const { key = Key.create(), state } of message.changes) {
-    // With --group, all keys have the same group.
+    // With --group, don't print the group, because it is the same for all keys.
     const name =
       flags.group === undefined || key.groupKey === undefined ? keyText(key) : previewBytes(key.groupKey);
     terminal.out(`${name}: ${stateLine(state, lineColumns(terminal))}\n`);

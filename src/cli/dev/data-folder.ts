@@ -12,7 +12,7 @@ const folderDefault = './.kindred/dev';
 interface Made {
   readonly nodes: number;
   readonly engine: string;
-  /** True if the cluster uses TLS. Undefined keeps the setting of the previous start. */
+  /** True if the cluster uses TLS. If undefined, the setting from the previous run is used. */
   readonly secure?: boolean | undefined;
 }
 

@@ -50,7 +50,7 @@ export class DevCertificates {
     return { KINDRED_CA: this.#authority, KINDRED_CERT: certificate, KINDRED_KEY: key };
   }
 
-  /** Writes a clusters file for the CLI, and returns the shell command that selects it. */
+  /** Writes a clusters file for the CLI, and returns an `export` command that points KINDRED_CLUSTERS to the file. */
   exportLine(endpoints: readonly string[]): string {
     const { certificate: cert, key } = pairPaths('.', clientName);
     const { certificate: ca } = pairPaths('.', authorityName);

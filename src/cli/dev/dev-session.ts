@@ -1,4 +1,4 @@
-/** One run of `kindred dev`: starts the nodes, merges their logs, and serves the prompt. */
+/** A `kindred dev` session starts the nodes, merges their logs, and runs the interactive prompt. */
 
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +29,7 @@ import { PromptClient, type RunCommandLine } from './prompt-client.ts';
 import { CLIENT_COMMANDS, promptWords } from './prompt-line.ts';
 import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
 
-/** How long a stopping node gets before it is killed. */
+/** How long to wait for a node to stop before killing it. */
 const STOP_MS = 10_000;
 
 /** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
@@ -153,7 +153,10 @@ class DevSession {
     }
   }
 
-  /** Synchronous, because it runs in the exit handler. It retries because nodes that were just killed may still be writing. */
+  /**
+   * Deletes a temporary data directory. It is synchronous because it runs in the exit handler. It retries because nodes that were
+   * just killed may still be writing.
+   */
   private removeFolder(): void {
     rmSync(this.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
   }
@@ -192,9 +195,8 @@ class DevSession {
   private async startNode(id: string): Promise<void> {
     if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
     await this.certificates?.issue(id);
-    // Seeds make a founding node take the members and buckets from its stored cluster map, without warning that they differ from
-    // its flags. The warning is useful only if the user set the members, buckets or cluster settings, so omit the seeds in that
-    // case.
+    // A founding node warns if its stored cluster map differs from its flags, unless it is started with --join seeds. The warning
+    // is useful only if the user set the members, buckets or cluster settings. Otherwise, pass seeds to suppress it.
     const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
     const joins =
       numberOf(id) > this.flags.nodes ||
@@ -249,7 +251,7 @@ class DevSession {
   }
 
   private afterDeath(id: string, exitCode: number | undefined): string {
-    // The exit was unexpected, so code 0 can't be the result of a command typed at the prompt.
+    // Only unexpected exits get here, so the node wasn't stopped by a prompt command.
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
     if (!this.takesCommands) return 'it is not restarted automatically';
     const again = `to restart it, type: start ${id}`;
@@ -328,7 +330,7 @@ class DevSession {
     if (!this.stopping) this.say(escapeControls(this.client.errorText(error)));
   }
 
-  /** Lets the prompt continue during a long operation, so that the user can kill nodes in the middle of it. */
+  /** Runs a long operation without blocking the prompt, so that the user can kill nodes while it is in progress. */
   private inBackground(operation: Promise<unknown>): void {
     operation.catch((error: Error) => this.failed(error));
   }

@@ -53,11 +53,13 @@ export class MemberChanges {
     return this.#parts.cluster.state(id) === 'stopped' ? [id] : [];
   }
 
-  /** Starts a node that waits to be added. Returns `undefined` if the node exits, in which case its log shows why. */
+  /**
+   * Starts a new node that is ready to join the cluster. Returns `undefined` if the node exits, in which case its log shows why.
+   */
   async #startNode(): Promise<string | undefined> {
     const { cluster, folder, client, say, giveUp } = this.#parts;
-    // Ask the cluster for its members, because manually started nodes also use up IDs. This call also fails early if the prompt
-    // lacks permission.
+    // Fetch the current members, because a manually started node may already have the next ID. If the prompt's identity lacks
+    // permission, this call fails before a node is started.
     const known = await client.withClient(askClusterStatus);
     const id = folder.createNode(known.members.map((member) => member.id));
     await this.#parts.startNode(id);

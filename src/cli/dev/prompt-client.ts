@@ -1,4 +1,4 @@
-/** Runs `get`, `put` and similar commands from the `kindred dev` prompt against its own cluster. */
+/** Runs client commands typed at the `kindred dev` prompt, such as `get` and `put`, against the development cluster. */
 
 import { Readable } from 'node:stream';
 import { ClusterClient } from '../client/client.ts';
@@ -24,7 +24,7 @@ export interface PromptClientParts {
 }
 
 const callMs = 5_000;
-/** Output is written in pieces, because the log drops a write that exceeds its buffer. */
+/** Splits output into chunks, because the log drops any single write that is larger than its buffer. */
 const piecePattern = /.{1,32768}/gsu;
 
 export class PromptClient {

@@ -1,6 +1,6 @@
 import { UsageError } from '../output/terminal.ts';
 
-/** The `kindred` commands that the prompt runs against its own cluster. Each of them finishes without further input. */
+/** The `kindred` commands that can be typed at the prompt. None of them needs interactive input. */
 export const CLIENT_COMMANDS: readonly string[] = [
   ...['get', 'put', 'delete', 'touch', 'update', 'resolve', 'scan', 'count', 'inspect', 'locate'],
   ...['buckets', 'bucket', 'cluster', 'top', 'repair', 'divergence', 'access', 'token', 'version'],

@@ -61,7 +61,7 @@ export async function readStoredNode(
   }
 }
 
-/** Plans a start. `directories` has an entry for every node directory in the folder. */
+/** Decides which nodes to start. `directories` has an entry for each node's data directory. */
 export function planStart(
   founders: readonly string[],
   directories: ReadonlyMap<string, StoredNode | undefined>,

@@ -1,6 +1,6 @@
 /**
- * A backup directory holds a manifest, `backup.json`, and files that are each a complete export. The manifest is rewritten after
- * each file, so an interrupted backup resumes after the last completed file.
+ * A backup directory holds a manifest, `backup.json`, and data files. Each data file is a valid export on its own. The manifest is
+ * rewritten after each file, so an interrupted backup resumes after the last completed file.
  */
 
 import { open, readFile, rename, stat } from 'node:fs/promises';
@@ -38,7 +38,7 @@ export interface BackupManifest {
   readonly finished: string | null;
   /** The output of `kindred cluster export`. */
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
-  /** The cluster map version, read after `configuration`. That map is therefore at least as new as `configuration`. */
+  /** The cluster map version. It is fetched after `configuration`, so it is at least the version that `configuration` came from. */
   readonly mapNumber?: number;
   /**
    * A revision that the source cluster had reached at the time of the backup. A restore makes the target cluster assign higher

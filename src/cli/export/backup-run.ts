@@ -28,12 +28,14 @@ export interface BackupOptions {
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
 
-/** The name prefix of the directory that holds a bucket's old files when the backup of that bucket starts over. */
+/** If the backup of a bucket has to start over, its old files are moved to a directory whose name has this prefix. */
 const earlierPrefix = 'earlier-';
 /** The approximate uncompressed size of a file. */
 const fileBytes = 256 * 1024 * 1024;
 
-/** Starts a backup, or resumes an interrupted one with the buckets that the cluster has now. Throws UsageError and CallFailure. */
+/**
+ * Starts a backup, or resumes an interrupted one using the cluster's current list of buckets. Throws UsageError and CallFailure.
+ */
 export async function openBackup(
   client: ClusterClient,
   directory: string,

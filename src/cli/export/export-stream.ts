@@ -1,4 +1,4 @@
-/** The streams of ExportService, and the Pipeline stream of an import. */
+/** Wrappers for the streaming RPCs that exports and imports use. */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import {
@@ -35,7 +35,7 @@ const wireType = 7;
 /** The gRPC status code UNAUTHENTICATED. */
 const unauthenticated = 16;
 
-/** A machine that has disappeared neither rejects nor closes connections, so only a timeout can detect the failure. */
+/** A dead machine neither refuses nor closes connections, so only a timeout can detect the failure. */
 const defaultTimeouts = { timeoutMs: 10_000, keepaliveMs: 10_000 };
 
 const { export: exportMethod, import: importMethod } = ExportServiceDefinition.methods;
@@ -105,7 +105,7 @@ export class ExportNode {
     this.#client.close();
   }
 
-  /** Closes the connection when the stream ends. */
+  /** Streams exported records, and closes the connection when the stream ends. */
   async *export(request: ExportRequest, stop: AbortSignal): AsyncGenerator<ExportedPart, void, undefined> {
     try {
       const options = { stop, bytesMax: Number.POSITIVE_INFINITY };
@@ -115,7 +115,7 @@ export class ExportNode {
     }
   }
 
-  /** `messages` come from `recordsMessage` and `pieceMessages`. */
+  /** Opens an import stream. Build the `messages` with `recordsMessage` and `pieceMessages`. */
   import(messages: AsyncIterable<Uint8Array>, stop: AbortSignal): AsyncIterable<ImportResponse> {
     const responses = this.#client.stream(this.endpoint, exportService, 'import', messages, { stop });
     return this.#untilNewToken(responses, ({ failures }) => failures);

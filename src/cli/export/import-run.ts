@@ -16,9 +16,9 @@ import { isTransientFailure, RetryBudget } from './retry-budget.ts';
 export interface ImportTotals {
   /** Records that were merged into the cluster. */
   merged: number;
-  /** Merged records that the cluster already had. */
+  /** How many of the merged records the cluster already had. */
   contained: number;
-  /** The number of linearizable keys that already had a different value and kept it. */
+  /** The number of linearizable keys that were skipped because they already had a different value. */
   kept: number;
   failed: number;
   /** The messages of the first few failures. */
@@ -75,13 +75,13 @@ export class ImportRun {
   readonly #waiting: Chunk[] = [];
   /** The line counts of chunks that finished out of order, by chunk number. */
   readonly #doneAhead = new Map<number, number>();
-  /** Aborted when the import completes, or on an error that every node would return, to stop waiting for unresponsive nodes. */
+  /** Aborted to stop waiting for unresponsive nodes, once the import completes or hits an error that every node would return. */
   readonly #end = new AbortController();
   /** Combines `#end` with the caller's signal. */
   readonly #over: AbortSignal;
   #reading: Promise<void> = Promise.resolve();
   #isRead = false;
-  /** The error that ended the input early. The lines before it are still imported. */
+  /** The error that occurred while reading the input, if any. The lines that were read before the error are still imported. */
   #unread: unknown;
   #chunks = 0;
   #chunksDone = 0;
@@ -103,7 +103,7 @@ export class ImportRun {
       const ended = await Promise.allSettled(endpoints.map((endpoint) => this.#work(endpoint)));
       const failures = ended.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []));
       endpoints = endpoints.filter((_, at) => ended[at]?.status === 'fulfilled');
-      // The remaining nodes take over from an unreachable one.
+      // An unreachable node isn't fatal, because the remaining nodes take over its work.
       const other = failures.find((failure) => !isNodeSpecific(failure));
       if (other !== undefined || endpoints.length === 0) throw other ?? failures[0];
       // A failed stream may still be requeuing the chunk that it was about to send.
@@ -118,7 +118,7 @@ export class ImportRun {
     return this.#isRead && this.#chunksDone === this.#chunks;
   }
 
-  /** Every unfinished chunk must be queued, or the import would never end. */
+  /** Asserts that unfinished chunks have been requeued. If one were lost, the import would never finish. */
   #checkNothingLost(): void {
     if (this.#isRead && !this.#isDone && this.#waiting.length === 0 && !this.#options.signal.aborted)
       throw new Error('assertion failed: some records are neither imported nor waiting');

@@ -13,7 +13,7 @@ export interface PlainOptions {
 
 /** Why a key is missing from the file. */
 export type Omission = 'siblings' | 'binary' | 'group';
-/** The information that a key's line doesn't preserve. */
+/** The kind of information that is lost when a key is written in a plain format. */
 export type Loss = 'crdt' | 'attributes';
 
 export type PlainLine =
@@ -76,7 +76,7 @@ function csvCell(text: string): string {
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** Each warning is printed after a key count. */
+/** The text of each warning. It is printed after the number of affected keys. */
 export const PLAIN_WARNINGS: Readonly<Record<Omission | Loss, string>> = {
   siblings: 'left out because of siblings. Resolve them with "kindred resolve", or add --on-conflict latest',
   binary: 'left out because CSV has no binary data. Add --base64, or use --format jsonl',

@@ -10,11 +10,11 @@ export interface ClusterConfiguration {
 
 export interface PlannedBucket {
   readonly name: string;
-  /** True if the cluster already has the bucket, which then keeps its settings. */
+  /** True if the cluster already has the bucket. The restore doesn't change the settings of an existing bucket. */
   readonly exists: boolean;
   /** The settings for a new bucket. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** The backup's value for each setting that will be different in the restored bucket. */
+  /** The settings that the restore can't preserve, with their original values from the backup. */
   readonly had: Readonly<Record<string, string>>;
 }
 

@@ -23,7 +23,7 @@ export function standardOutput(terminal: Terminal): LineOutput {
   };
 }
 
-/** At a higher level, compression would take longer than the export. */
+/** Use the fastest gzip level. At higher levels, compression would be the bottleneck of the export. */
 const compression = { level: 1 };
 
 /**

@@ -35,7 +35,7 @@ export function recordLine(bytes: Uint8Array): string {
   return toJsonString(schema, record);
 }
 
-/** Encodes a line's record, in `bucket` if that is given. Throws a descriptive Error if the line is invalid. */
+/** Encodes the record on one line of an export. If given, `bucket` overrides the record's bucket. Throws if the line is invalid. */
 export function recordBytes(line: string, bucket: string | undefined): Uint8Array {
   const record = fromJsonString(schema, line) as JsonRecord;
   if (bucket !== undefined && record.key !== undefined) record.key.bucket = bucket;

@@ -54,7 +54,7 @@ const framePattern = /^\s*\{\s*"(kindredExport|end)"\s*:/;
 /** Checks, line by line, that a file consists of complete exports. */
 export class ExportCheck {
   #sum = noRecords;
-  /** The line where the current unfinished export starts, or 0. */
+  /** The line number at which the current export starts, or 0 between exports. */
   #openSince = 0;
   #lines = 0;
   #exports = 0;

@@ -22,7 +22,9 @@ export function isTransientFailure({ code, reason, hasNewToken }: CallFailure): 
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
-/** Returns true if a bucket is unknown only because the node's map is older than `mapNumber`, as happens after a restart. */
+/**
+ * Returns true if the node doesn't know a bucket only because its cluster map is older than `mapNumber`, such as after a restart.
+ */
 export function isOutdated({ reason, detail }: CallFailure, mapNumber: number): boolean {
   return reason === 'BUCKET_UNKNOWN' && (detail?.topologyEpoch ?? 0) < mapNumber;
 }

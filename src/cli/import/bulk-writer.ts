@@ -73,7 +73,7 @@ const readAll = ReadOptions.create({
   omitData: true,
 });
 
-/** Lets any number of waiters sleep until something changes. */
+/** A condition variable: `announce` wakes all callers that are blocked in `wait`. */
 class Change {
   #next: PromiseWithResolvers<void> | undefined;
 
@@ -159,7 +159,7 @@ export class BulkWriter {
     this.#lastOfKey.set(name, write);
   }
 
-  /** Sends what was added, and waits until there is room for another message. */
+  /** Starts sending the queued writes, and waits until the queue has room for another message's worth of writes. */
   async flush(): Promise<void> {
     this.#change.announce();
     const hasRoom = (): boolean =>
@@ -167,7 +167,7 @@ export class BulkWriter {
     while (!hasRoom() && !this.stopped.aborted) await this.#change.wait();
   }
 
-  /** Waits until all writes have ended or the writer has stopped. Throws CallFailure. */
+  /** Waits until all writes have finished or the writer has stopped. Throws CallFailure. */
   async finish(): Promise<void> {
     this.#change.announce();
     while (this.#open > 0 && !this.stopped.aborted) await this.#change.wait();

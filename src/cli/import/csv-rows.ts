@@ -34,7 +34,7 @@ interface Layout {
 const delimiters = [',', ';', '\t', '|'];
 /** The maximum number of rows that may precede an automatically detected header. */
 const titleRowsMax = 20;
-/** Excel's delimiter hint, and the type line of Windows PowerShell's Export-Csv. */
+/** Matches the special first lines that some tools write: `sep=` from Excel, and `#TYPE` from PowerShell's Export-Csv. */
 const directive = /^"?(sep=|#TYPE )/i;
 
 /** Splits chunks of text into rows, and tracks their line numbers. */
@@ -45,12 +45,12 @@ class CellSplitter {
   line = 1;
 
   constructor(delimiter: string, newline: '\n' | '\r', hasQuotes: boolean) {
-    // Papa Parse's fast mode ignores quotes.
+    // Papa Parse's fast mode treats quotes as ordinary characters, so enable it only if quoting is turned off.
     this.#config = { delimiter, newline, fastMode: !hasQuotes };
     this.#lineBreak = newline;
   }
 
-  /** The length of the incomplete row that waits for the next chunk. */
+  /** The length of the partial row that is buffered until the next chunk arrives. */
   get pending(): number {
     return this.#rest.length;
   }

@@ -14,7 +14,7 @@ import type { CommandRun } from '../run-command.ts';
 import type { Input } from './input-text.ts';
 import type { ImportFlags } from './row-options.ts';
 
-/** Returns the exit code. `piped` is standard input, if format detection has opened it. Throws UsageError and CallFailure. */
+/** Returns the exit code. `piped` is set if format detection already opened standard input. Throws UsageError and CallFailure. */
 export async function importRecords(
   run: CommandRun<ImportFlags>,
   files: readonly string[],

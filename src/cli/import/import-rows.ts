@@ -143,7 +143,7 @@ async function readAll(
   }
 }
 
-/** Makes a failure's outcome describe the whole import. It is never "not applied", because earlier rows may have been written. */
+/** Adjusts a failure's outcome to cover the whole import. It is never "not applied", because earlier rows may have been written. */
 function withOutcome(failure: CallFailure, hasUnknown: boolean): CallFailure {
   const outcome = hasUnknown ? 'unknown' : 'not-a-write';
   return new CallFailure({ ...failure, message: failure.message, outcome }, { cause: failure });

@@ -62,7 +62,9 @@ export function detectFormat(input: Input, { keyNames, rowsFrom }: ReadOptions):
   return formatOfOneObject(name, members, keyNames);
 }
 
-/** A single object may be one row, a map from keys to values, or a wrapper around the rows. */
+/**
+ * Detects the format of an input that is one JSON object. The object may be a row, a key-value map, or a wrapper around the rows.
+ */
 function formatOfOneObject(
   name: string,
   members: ReadonlyMap<string, string>,
@@ -84,7 +86,7 @@ function formatOfOneObject(
   return 'json';
 }
 
-/** Returns the members that start within the sample. The last value may be truncated. */
+/** Returns the JSON object members that start in `head`, the beginning of the input. The last member's value may be truncated. */
 function leadingMembers(head: string): Map<string, string> {
   const members = new Map<string, string>();
   const member = /\s*[{,]\s*"([^"\\]*(?:\\.[^"\\]*)*)"\s*:\s*/y;

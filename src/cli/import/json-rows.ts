@@ -87,14 +87,14 @@ export type JsonShape =
   | { readonly kind: 'array' }
   /** Each member is a row, and its name is the key. */
   | { readonly kind: 'object' }
-  /** An array in the member `field`. `onOthers` receives the remaining members of each document. */
+  /** The rows are in an array under the member named `field`. `onOthers` receives the other members of each document. */
   | {
       readonly kind: 'wrapped';
       readonly field: string;
       readonly onOthers: (members: ReadonlyMap<string, string>, hasRows: boolean) => void;
     };
 
-/** Reads one document, or several of the same shape that follow each other. */
+/** Reads rows from one JSON document, or from several concatenated documents with the same shape. */
 export async function* jsonDocuments(input: Input, shape: JsonShape, makeRow: RowMaker): RowBatches {
   const reader = new JsonReader(input);
   let batch: (Row | BadRow)[] = [];

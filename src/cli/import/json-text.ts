@@ -127,7 +127,9 @@ export class JsonReader {
     return this.#consume(end);
   }
 
-  /** Steps through an array or an object. At each step the caller consumes the value. Yields member names, or '' in an array. */
+  /**
+   * Iterates over an object or array, yielding each member's name, or '' for an array element. The caller must consume each value.
+   */
   async *entries(open: '[' | '{'): AsyncGenerator<string, void> {
     const close = open === '[' ? ']' : '}';
     await this.expect(open);

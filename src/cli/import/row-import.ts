@@ -1,4 +1,4 @@
-/** Imports rows from files: reads them, maps them to keys and values, writes them, and counts what happened. */
+/** Imports rows from files: reads them, maps them to keys and values, writes them, and tallies the results. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { RenewedSet } from '../../core/renewed-map.ts';
@@ -20,12 +20,12 @@ import { SeenKeys } from './seen-keys.ts';
 export interface RowTotals {
   /** Rows that were written, or that a dry run would send. */
   imported: number;
-  /** Rows whose key already had a value that wasn't replaced. */
+  /** Rows that were skipped because their key already had a value. */
   kept: number;
   /** Rows that repeat the key of an earlier row. */
   duplicates: number;
   failed: number;
-  /** How many rows from the start of the input need no further work, including skipped and failed ones. */
+  /** The number of consecutive rows, from the start of the input, that have been processed. Skipped and failed rows count too. */
   done: number;
 }
 
@@ -37,7 +37,7 @@ export interface RowImportOptions {
   readonly skip: number;
   readonly signal: AbortSignal;
   readonly note: Note;
-  /** Receives `file, line 7: problem`. */
+  /** Called for each bad row, with a message in the form `file, line 7: problem`. */
   readonly onBadRow: (text: string) => void;
   /** Receives the entries of a dry run. */
   readonly onPreview: (entry: Entry) => void;
@@ -50,7 +50,7 @@ export class RowImport {
   readonly seen: SeenKeys = new SeenKeys();
   readonly #writer: BulkWriter | undefined;
   readonly #options: RowImportOptions;
-  /** The numbers of the rows that are being written, in ascending order. */
+  /** The row numbers of the writes in progress, in ascending order. */
   readonly #open = new RenewedSet<number>();
   #rows = 0;
   #described = '';

@@ -1,4 +1,4 @@
-/** Chooses the key and the value of each row, from the options and from the field names of the first row. */
+/** Determines which fields of a row become the key and the value, based on the options and the field names in the first row. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { decodeText } from '../output/bytes-text.ts';

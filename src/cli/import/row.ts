@@ -22,7 +22,7 @@ export interface BadRow {
   readonly problem: string;
 }
 
-/** Rows in file order, a batch for each chunk of text. Throws UsageError if the rest of the input can't be read. */
+/** Rows in file order, with one batch per chunk of text. Throws UsageError if the rest of the input can't be read. */
 export type RowBatches = AsyncIterable<readonly (Row | BadRow)[]>;
 
 /** Reports something that the user should know but that doesn't prevent the import. */

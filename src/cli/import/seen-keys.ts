@@ -1,7 +1,7 @@
-/** Detects rows that repeat a key, in a fixed amount of memory. A repeated key usually means that the wrong column was chosen. */
+/** Detects duplicate keys using a fixed amount of memory. Duplicates usually mean that the user chose the wrong key column. */
 
 const slots = 2 ** 21;
-/** Keys beyond this limit are checked but not remembered. */
+/** The maximum number of keys to remember. Later keys are still checked against the remembered ones. */
 export const SEEN_KEYS_MAX = 1_500_000;
 
 /**

@@ -6,7 +6,7 @@
 export class WriteQueue<Write extends { readonly position: number }> {
   /** The next block, which grows while the current one is sent. */
   #incoming: Write[] = [];
-  /** The current block in descending order. Writes are taken from the end, so urgent writes are appended. */
+  /** The block being sent, in descending ring order. Writes are popped from the end, so an appended write is sent first. */
   #block: Write[] = [];
 
   /** `write.position` is an unsigned 32-bit number. */

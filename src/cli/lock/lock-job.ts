@@ -13,7 +13,7 @@ const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';
 /** The exit codes that shells use for a command that they can't run or can't find. */
 const NOT_RUN_EXIT = 126;
 const NOT_FOUND_EXIT = 127;
-/** Background processes that exit this soon after the command aren't worth a message. */
+/** If background processes are still running this long after the command exits, tell the user that the lock is waiting for them. */
 const QUIET_WAIT_MS = 1000;
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 const USER_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
@@ -64,7 +64,7 @@ export async function runWhileHeld(
 
   const code = await exitCodeOf(child, command, terminal);
   pid = undefined;
-  // The background processes of a shell script ignore SIGINT and SIGQUIT.
+  // A shell script's background processes ignore SIGINT and SIGQUIT, so send them SIGTERM instead.
   if (signals.last() === 'SIGINT' || signals.last() === 'SIGQUIT') tree.signal('SIGTERM');
   await waitForBackground(tree, command, terminal);
   isOverdue ||= watchdog.hasExpired;
@@ -88,7 +88,7 @@ function exitCodeOf(child: ChildProcess, command: string, terminal: Terminal): P
   return new Promise((resolve) => {
     child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']));
     child.on('error', (error: NodeJS.ErrnoException) => {
-      // A running child reports an error if it can't be signaled.
+      // If the child has a PID, it did start, and the error means that a signal couldn't be sent to it.
       if (child.pid !== undefined)
         return terminal.err(`warning: cannot signal ${command}: ${error.message}\n`);
       terminal.err(`error: cannot run ${command}: ${error.message}\n`);

@@ -1,4 +1,4 @@
-/** The requests of `kindred lock`. The TypeScript client's `lease.ts` decides when to send them. */
+/** The RPCs that `kindred lock` sends. The TypeScript client's `lease.ts` decides when to send them. */
 
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
@@ -15,9 +15,9 @@ import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { ClusterClient, Node } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 
-/** The timeout of one renewal, as a fraction of the lease's TTL. The job gets the same amount of time to stop. */
+/** A fraction of the lease's TTL. It is used both as the timeout of one renewal and as the job's grace period for stopping. */
 export const GRACE = 0.1;
-/** Keeps the timeout of a very long lease within the range of a timer. */
+/** Caps the renewal timeout, so that a very long TTL doesn't overflow Node's timers. */
 const touchMsMax = 12 * 3_600_000;
 const transientCodes: readonly string[] = ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'ABORTED'];
 const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'STORAGE_FAILED'];
@@ -77,7 +77,7 @@ export class LockKey implements LeaseKey<CallFailure> {
         : this.#client.at(this.#endpoint(this.#putsFailed), true, put));
     } catch (error) {
       this.#putsFailed++;
-      // A connection to a machine that has vanished would never recover.
+      // Reconnect for the next attempt, because a connection to a dead machine would never recover.
       this.#client.close();
       throw isRetry && error instanceof CallFailure ? error.afterUnknown() : error;
     }
@@ -110,7 +110,7 @@ export class LockKey implements LeaseKey<CallFailure> {
   isTransient(error: unknown, isFirstTry: boolean): error is CallFailure {
     if (!(error instanceof CallFailure)) return false;
     const { code, reason, outcome } = error;
-    // If the first try reaches no node, the address or the TLS settings are probably wrong.
+    // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
     if (isFirstTry && reason === 'CONNECTION' && outcome === 'not-applied') return false;
     const wasReset = reason === '' && (code === 'INTERNAL' || code === 'CANCELLED');
     return transientCodes.includes(code) || transientReasons.includes(reason) || wasReset;

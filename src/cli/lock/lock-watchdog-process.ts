@@ -10,9 +10,9 @@ import { ProcessTree } from './process-tree.ts';
 /** The longest timer delay. Node fires a timer with a longer delay immediately. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-// With its own name, the watchdog survives a `killall node` that ends `kindred lock`.
+// Rename the process, so that the watchdog survives if `killall node` kills `kindred lock`.
 process.title = 'lock-watchdog';
-// A service manager may signal all processes of a service. The watchdog has to outlive the job.
+// Ignore these signals, because a service manager may send them to every process, and the watchdog must outlive the job.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'])
   process.on(signal, () => {});
 // Ignore write errors, because the processes that read these streams may have died along with `kindred lock`.

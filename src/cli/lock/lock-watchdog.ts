@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** One line of JSON on the watchdog's standard input. Each line replaces the previous one. */
+/** An instruction to the watchdog, sent as one line of JSON on its standard input. Each instruction replaces the previous one. */
 export interface WatchdogOrder {
   /** The job's first process, while it is running. */
   readonly pid?: number | undefined;
@@ -79,7 +79,7 @@ export class Watchdog {
       stdio: ['pipe', 'pipe', 'inherit'],
       env: { ...process.env, NODE_OPTIONS: '' },
     });
-    // A write fails only if the watchdog has exited, which the next listener handles.
+    // Ignore write errors. They occur only if the watchdog has exited, which the `exit` listener below handles.
     child.stdin.on('error', () => {});
     child.stdout.once('data', () =>
       child.once('exit', (_code, signal) => {

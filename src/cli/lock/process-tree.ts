@@ -72,7 +72,10 @@ export class ProcessTree {
     }
   }
 
-  /** Returns the running processes of the tree. A daemon (a process in another session) counts only if it has been signaled. */
+  /**
+   * Returns the PIDs of the tree's running processes. Daemons, which run in another session, are excluded unless they were
+   * signaled.
+   */
   remaining(): readonly number[] {
     return this.refresh()
       .filter(({ pid, session }) => session === this.#owner?.session || this.#signaled.has(pid))

@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { decodeText } from './bytes-text.ts';
 
-/** Returns the first argument that decoding has altered, if any. `commandLine` returns the raw bytes if they are available. */
+/** Returns the first argument that was corrupted by UTF-8 decoding, if any. `commandLine` returns the raw bytes, if available. */
 export function corruptArgument(
   args: readonly string[],
   commandLine: () => Uint8Array | undefined,
@@ -14,7 +14,7 @@ export function corruptArgument(
   const suspect = args.find((text) => text.includes('\ufffd') || !text.isWellFormed());
   if (suspect === undefined) return undefined;
   const bytes = commandLine();
-  // The user may have typed U+FFFD itself.
+  // If the raw bytes are valid UTF-8, the user typed a literal U+FFFD.
   return bytes !== undefined && decodeText(bytes) !== undefined ? undefined : suspect;
 }
 

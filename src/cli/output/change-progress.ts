@@ -19,7 +19,7 @@ export function tellMap(run: CommandRun, mapNumber: number, what: string): void 
   run.note(`To follow the progress: ${clusterCommand(run.flags, 'cluster', 'status', '--watch')}`);
 }
 
-/** Shows progress until the change ends: in place on a terminal, and otherwise as one line per step. */
+/** Shows progress until the change finishes. On a terminal, it redraws a single line. Otherwise, it prints one line per step. */
 export async function watchToEnd(run: CommandRun, mapNumber: number): Promise<number> {
   const { client, flags, terminal } = run;
   let shown = '';

@@ -58,7 +58,7 @@ const concurrentCallsMax = 16;
 const allPeersMax = 64;
 const askMs = 2000;
 
-/** The delay before the user is shown which nodes haven't responded. */
+/** How long to wait before showing which nodes haven't responded yet. */
 const slowMs = 700;
 
 /**

@@ -20,7 +20,7 @@ import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
 import { plainTable } from './table.ts';
 import { isUnderWay } from './watch-change.ts';
 
-/** Members need a moment to connect to a new node, so it isn't reported as unreachable until this time has passed. */
+/** How long to wait before reporting a new node as unreachable. The members need a moment to connect to it. */
 const connectedWithinMs = 5_000;
 
 export function planJson(plan: ChangePlan): object {
@@ -135,7 +135,7 @@ function silentText(member: ClusterMember, status: ClusterStatus, flags: Repeate
   return `${member.id} is not responding. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
 }
 
-/** Returns the `kindred cluster` arguments for giving up on a member, or undefined if a replacement must be started first. */
+/** Returns the `kindred cluster` arguments that declare a member lost, or undefined if a replacement node must be started first. */
 function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
   // The cluster accepts no plans during the cleanup phase, so use `abort --lost`. In that phase, the command doesn't undo the
   // change. It only makes the cluster stop waiting for the node.
@@ -172,7 +172,7 @@ export function progressText(status: ClusterStatus): string {
   }
   const isNew = takenMs !== undefined && takenMs < connectedWithinMs;
   const reasons = waitsFor.filter(
-    // The percentage already shows that nodes are copying. These phrases come from core/cluster-map/change-steps.ts.
+    // Omit "copying", which the percentage already shows. The reason strings come from core/cluster-map/change-steps.ts.
     (reason) => !reason.endsWith(': copying') && !(isNew && reason.endsWith('cannot be reached')),
   );
   return [parts.join(', '), ...reasons].join('; ');

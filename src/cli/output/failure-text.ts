@@ -32,7 +32,7 @@ export function failureJson(failure: CallFailure): object {
   };
 }
 
-/** Details of the failed command, which are used to build the commands that the advice suggests. */
+/** Details of the failed command, used to build the follow-up commands that an error message suggests. */
 export interface FailedCommand {
   readonly flags: RepeatedFlags;
   /** KEY, as it was typed. */
@@ -119,14 +119,18 @@ function messageText(failure: CallFailure): string {
 }
 
 /**
- * Names the argument to correct. Returns undefined for fields that have no command-line equivalent, whose messages include advice.
+ * Tells the user which argument to fix. Returns undefined if the rejected field has no command-line equivalent, because the error
+ * message then includes its own advice.
  */
 function correctionOf({ detail }: CallFailure): string | undefined {
   const flag = FLAG_OF_FIELD.get(detail?.field ?? '');
   return flag === undefined ? undefined : `correct ${flag}`;
 }
 
-/** A weaker level can't help if no replica is up, or if the bucket has no weaker level. */
+/**
+ * Reports whether to suggest a weaker consistency level. That can't help if no replica is up, or if the bucket allows no weaker
+ * level.
+ */
 function mayUseWeakerLevel({ detail, message }: CallFailure): boolean {
   return (detail?.alive ?? 0) > 0 && message.includes('weaker level');
 }

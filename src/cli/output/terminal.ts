@@ -8,7 +8,7 @@ export interface Terminal {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   /** Writes results to standard output. Control characters in a string are escaped; bytes are written unchanged. */
   out(text: string | Uint8Array): void;
-  /** Resolves when standard output can accept more, to apply backpressure to streams. If absent, there is no backpressure. */
+  /** Resolves when standard output can accept more data. Streaming commands use this optional method for backpressure. */
   outTaken?(): Promise<unknown>;
   /** Writes notes and errors to standard error. Control characters are escaped. */
   err(text: string): void;
@@ -33,13 +33,15 @@ export function processTerminal(): Terminal {
     err: (text) => void process.stderr.write(text),
     outIsTerminal: process.stdout.isTTY === true,
     errIsTerminal: process.stderr.isTTY === true,
-    // Some terminals report 0.
+    // Some terminals report a width of 0.
     columns: process.stdout.columns || 100,
     environment: process.env,
   };
 }
 
-/** Wraps a terminal so that other users' keys, names and messages can't inject escape sequences. All commands use this wrapper. */
+/**
+ * Wraps a terminal so that untrusted text, such as keys and server messages, can't inject escape sequences. All commands use it.
+ */
 export function escapingTerminal(terminal: Terminal): Terminal {
   return {
     get stdin() {

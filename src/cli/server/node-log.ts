@@ -12,7 +12,7 @@ export interface NodeLog {
   linesLost(): number;
 }
 
-/** The message in which the parent process reports how many of this node's log lines it failed to write. */
+/** An IPC message that tells a node how many of its log lines the parent process failed to write. */
 export interface LinesLostMessage {
   readonly logLinesLost: number;
 }

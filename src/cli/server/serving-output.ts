@@ -17,7 +17,7 @@ export function openServingOutput(
   return output;
 }
 
-/** Libraries may still write to the stream directly, and a closed pipe must not end the process. */
+/** Ignores stream errors. Libraries may write to the stream directly, and a closed pipe must not crash the process. */
 function ignoreErrors(stream: NodeJS.WriteStream): void {
   stream.removeAllListeners('error');
   stream.on('error', () => {});
