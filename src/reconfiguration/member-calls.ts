@@ -16,7 +16,7 @@ import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-call
 export interface MemberLinks {
   link(node: NodeId): Pick<PeerLink, 'call' | 'connected' | 'peer'>;
   joiningStream(node: NodeId, address?: MemberAddress): FrameStream;
-  /** Always returns true for this node. */
+  /** Whether the member is up. Always true for the local node. */
   isUp(node: NodeId): boolean;
 }
 
@@ -31,7 +31,7 @@ export type AskMember = <Name extends MapCall>(
   value: CallOf<Name>,
 ) => Promise<RequestOutcome<Name>>;
 
-/** Long enough for a vote on a slow disk. */
+/** The timeout for a request to a member. It's long enough for a voter with a slow disk to persist its vote. */
 export const memberTimeoutMs = 3_000;
 
 /** Requests to `self` go directly to `handlers` instead of over the network. */

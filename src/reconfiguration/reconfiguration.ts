@@ -26,7 +26,7 @@ export interface ReconfigurationDependencies
   readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly store: Pick<DataStore, 'identity'> & Pick<AdministrationDependencies, 'promises'>;
-  /** `recheck` makes the handshakes announce a new storage format. */
+  /** The peer connections. Call `recheck` to announce a new storage format in the handshakes. */
   readonly peers: MemberLinks & { readonly gossip: { readonly state: PlanGossip }; recheck(): void };
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
 }

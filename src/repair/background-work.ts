@@ -42,7 +42,7 @@ export interface BackgroundClassView {
 
 /** The load sampling interval. It's short enough to react to a burst, and its cost is negligible. */
 const measureMs = 100;
-/** The rate multiplier for scans and tree rebuilds. They only read sequentially, which costs far less per key than a repair. */
+/** The rate multiplier for scans and tree rebuilds. These do only sequential reads, which cost far less per key than repairs. */
 const readingFactor = 20;
 
 export class BackgroundWork implements BackgroundService {
@@ -97,7 +97,7 @@ export class BackgroundWork implements BackgroundService {
     return this.#governor.load;
   }
 
-  /** The earliest monotonic time at which a message that is being read now could have reached this node. */
+  /** A lower bound on the arrival time of any message that this node is reading now, in monotonic time. */
   get arrivedMs(): number {
     const nowMs = this.#deps.env.clock.monotonicMs();
     return this.#timer === undefined ? nowMs : this.#arrival.earliest(nowMs);
@@ -143,7 +143,7 @@ class ClassThrottle implements Throttle {
   readonly #full: { readonly keysPerSecond: number; readonly bytesPerSecond: number };
   readonly #keys: TokenBucket;
   readonly #bytes: TokenBucket;
-  /** The queue is bounded by the number of background loops, because each loop awaits one `take` at a time. */
+  /** The callers waiting for tokens. The queue is bounded, because each background loop awaits only one `take` at a time. */
   #waiters: Waiter[] = [];
   #timer: Timer | undefined;
   #stopped = false;

@@ -43,7 +43,7 @@ export class EpochClosing {
     this.#history = new CompleteHistory(options);
   }
 
-  /** True if a long clock could be compacted once the newer storage format is enabled. */
+  /** True if this node needs the newer storage format in order to compact a long vector clock. */
   get isFormatWanted(): boolean {
     return this.#isWanted;
   }
@@ -74,14 +74,12 @@ export class EpochClosing {
     this.#advance();
   }
 
-  /**
-   * Resets the known history. A new cluster map may bring in keys with unknown history, and a corrupt record may have lost writes.
-   */
+  /** Forgets which epochs this node has fully seen. A new map may add keys with unknown history, and corruption may lose writes. */
   resetHistory(): void {
     this.#history = new CompleteHistory(this.#options);
   }
 
-  /** Whether to try compacting a record that was read from disk. This shortens the clocks of keys that get no writes. */
+  /** Whether to try compacting the clock of a record that was read from disk. This covers keys that are never written again. */
   shouldClose(recordKey: Uint8Array, record: Uint8Array): boolean {
     const { layout } = this.#deps;
     // The second byte is the number of clock entries, if there are fewer than 128.
@@ -100,7 +98,7 @@ export class EpochClosing {
   #shorten(record: VersionedRecord): VersionedRecord {
     const { layout, identity } = this.#deps;
     if (layout.step !== undefined) return record;
-    // Without peers, no exchange triggers the next step.
+    // Exchanges normally advance the history tracking. A node without peers runs no exchanges, so advance it here.
     if (layout.others.length === 0) this.#advance();
     const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
     if (closed === record || identity.writtenFormat >= closedEpochsFormat) return closed;

@@ -12,7 +12,7 @@ export interface OperationView {
   readonly id: string;
   readonly kind: string;
   readonly state: OperationState;
-  /** 0 to 1. */
+  /** The fraction of the operation that is complete, from 0 to 1. */
   readonly progress: number;
   /** Microseconds since the Unix epoch. */
   readonly startedAtMicros: number;
@@ -56,7 +56,7 @@ const rememberedMax = 100;
 export class Operations implements Pick<BackgroundService, 'stop'> {
   readonly #env: Env;
   readonly #onError: (error: unknown) => void;
-  /** In start order. */
+  /** The operations by ID, in the order in which they started. */
   readonly #operations = new Map<string, Operation>();
   #count = 0;
   #stopped = false;
@@ -67,7 +67,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     this.#onError = onError;
   }
 
-  /** True if the node is stopping. New operations are canceled immediately, and watches should end. */
+  /** True if the node is stopping. New operations are then canceled immediately, and callers should stop watching for progress. */
   get isStopped(): boolean {
     return this.#stopped;
   }
@@ -163,7 +163,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
   }
 }
 
-/** Adds the rate limit that an operator asked for, if any, to the node's own throttle. `signal` ends the additional wait. */
+/** Combines the node's throttle with the operator's rate limit, if any. Aborting `signal` stops waiting on the operator's limit. */
 export function slowerThrottle(
   { env, throttle }: { readonly env: Env; readonly throttle: Throttle },
   unit: 'keys' | 'bytes',

@@ -29,9 +29,9 @@ export interface CertificatesDependencies {
 export interface CertificatesOptions {
   readonly files: CredentialFiles;
   readonly reloadMs: number;
-  /** Returns the reason that peers would reject the certificate's name for this node, if any. */
+  /** Returns the reason why peers would reject the name in this node's certificate, if any. */
   readonly problemOf: (bearer: Caller) => string | undefined;
-  /** Returns true if peers must accept the certificate. A single node may use a server-only certificate. */
+  /** Returns true if peers need to accept the certificate. A single-node cluster may use a server-only certificate. */
   readonly hasPeers: () => boolean;
 }
 
@@ -43,7 +43,7 @@ export class Certificates implements BackgroundService {
   readonly #listeners: (() => void)[] = [];
   #texts: CredentialTexts;
   #current: Credentials;
-  /** The file contents or read error from the last poll, if that poll failed. */
+  /** What the last poll found, if it failed: either the invalid file contents or the read error. */
   #rejected: string | undefined;
   #problem: string | undefined;
   /** The credentials that passed the test handshake most recently. */
@@ -151,7 +151,7 @@ export class Certificates implements BackgroundService {
     this.#log.info(`loaded new certificates, valid until ${dayText(credentials.chain[0].life)}`);
   }
 
-  /** Returns a problem that the new credentials have and the current ones don't. */
+  /** Returns a problem with the new credentials, unless the current credentials have the same problem. */
   async #regression(next: Credentials): Promise<string | undefined> {
     const current = this.#current;
     const file = this.#options.files.certificate;
@@ -192,7 +192,7 @@ export class Certificates implements BackgroundService {
     }
   }
 
-  /** Logs each new alarm once. After a certificate expires, clients can't fetch status or metrics, so only the log shows the cause. */
+  /** Logs each new alarm once. The log matters because clients can't fetch the status or metrics once a certificate has expired. */
   async #checkCurrent(): Promise<void> {
     const current = this.#current;
     // Skip the test handshake for an expired certificate, which has its own alarm.

@@ -19,7 +19,7 @@ export type CredentialTexts = CredentialFiles;
 
 export interface Credentials {
   readonly context: SecureContextOptions;
-  /** The node's own certificate, followed by each issuer that the files contain. */
+  /** The node's own certificate, followed by those of its issuers that were found in the files. */
   readonly chain: readonly [ChainLink, ...ChainLink[]];
   /** The certificate's subject. */
   readonly bearer: Caller;
@@ -52,7 +52,8 @@ const rules: SecureContextOptions = {
     'ECDHE-ECDSA-CHACHA20-POLY1305',
     'ECDHE-RSA-CHACHA20-POLY1305',
   ].join(':'),
-  // Disable session tickets. A resumed session skips certificate verification, so it could outlive the client's CA.
+  // Disable session tickets. A resumed session skips certificate verification, so it would work even after the client's CA is no
+  // longer trusted.
   secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
 };
 

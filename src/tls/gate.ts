@@ -21,19 +21,19 @@ import { setServerContext } from './tls-server.ts';
 export type Requirement = 'off' | 'optional' | 'required';
 
 export interface GateOptions {
-  /** `optional` also accepts plaintext. */
+  /** Whether TLS is required. With `optional`, the port also accepts plaintext. */
   readonly tls: Exclude<Requirement, 'off'>;
   /** Whether the remote side must present a certificate. */
   readonly certificates: Requirement;
-  /** Returns a reason to reject a caller even though its certificate is valid. */
+  /** Runs extra checks on a caller whose certificate is valid. Returns the reason to reject the caller, if any. */
   readonly problemOf?: (caller: Caller) => string | undefined;
   /** The advice to include in each kind of rejection. */
   readonly advice: { readonly plainText: string; readonly noCertificate: string };
   /** The ALPN protocol (RFC 7301). */
   readonly protocol: 'h2' | 'http/1.1';
   /**
-   * True if the port serves some requests without authentication. The port's handler must then report rejections, instead of the
-   * gate.
+   * True if the port serves some requests without authentication. In that case, the port's handler reports rejections, and the gate
+   * doesn't.
    */
   readonly servesUnauthenticated?: boolean;
   /**
@@ -284,7 +284,7 @@ function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): v
 }
 
 const recordHeadBytes = 5;
-/** The most bytes to wait for. A longer record is invalid, and the TLS library will reject it. */
+/** The maximum number of bytes to wait for. A longer TLS record is invalid, and the TLS library will reject it. */
 const recordBytesMax = 16 * 1024;
 
 /** Returns the length of the first record, including its header (RFC 8446, 5.1). */

@@ -20,7 +20,7 @@ export function normalizePem(text: string): string {
 /** Returns all certificates in the text, and throws if there is none. */
 export function certificatesIn(text: string, file: string): readonly [X509Certificate, ...X509Certificate[]] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  // An interrupted copy would otherwise silently drop some certificates.
+  // Check for an unterminated block. Otherwise a truncated file would silently lose some of its certificates.
   if (blocks.length !== text.split('-----BEGIN CERTIFICATE-----').length - 1) {
     throw new Error(`${file} is corrupt or was not written completely`);
   }
@@ -41,7 +41,7 @@ export function firstCertificateIn(text: string, file: string): X509Certificate 
   }
 }
 
-/** Throws unless the text contains the unencrypted private key of the certificate. */
+/** Throws unless the text contains an unencrypted private key that matches the certificate. */
 export function checkPrivateKey(
   certificate: X509Certificate,
   text: string,

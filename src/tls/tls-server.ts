@@ -1,4 +1,4 @@
-/** The accepting side of TLS, and a test handshake that shows whether nodes would accept a certificate. */
+/** Server-side TLS helpers, including a test handshake that checks whether other nodes would accept a certificate. */
 
 import { duplexPair } from 'node:stream';
 import { connect, createServer, type SecureContext, type SecureContextOptions, type Server } from 'node:tls';

@@ -10,9 +10,9 @@ export const backgroundClasses: readonly BackgroundClass[] = ['urgent', 'compari
 /** Limits the rate of background work, which takes tokens before each step. See background-governor.ts. */
 export interface Throttle {
   /**
-   * Resolves when the caller may process this many keys and bytes (read, sent or written). Serves callers in order and never
-   * rejects. A request for more than one second's worth of tokens is also granted, and delays later callers. Once the throttle is
-   * stopped, this resolves immediately so that loops can exit.
+   * Resolves when the caller may read, send or write this many keys and bytes. Serves callers in order and never rejects. Even a
+   * request for more than one second's worth of tokens is granted, but it delays later callers. Once the throttle is stopped, the
+   * promise resolves immediately so that background loops can exit.
    */
   take(keys: number, bytes: number): Promise<void>;
 }

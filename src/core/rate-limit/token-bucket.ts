@@ -34,7 +34,7 @@ export class TokenBucket {
     return this.#ratePerSecond;
   }
 
-  /** Changes the rate. Any debt remains. */
+  /** Changes the rate. Any existing debt carries over. */
   setRate(ratePerSecond: number, nowMs: number): void {
     assert(ratePerSecond > 0, 'the rate must be positive');
     this.#fill(nowMs);
@@ -42,7 +42,7 @@ export class TokenBucket {
     this.#level = Math.min(this.#level, this.#burst);
   }
 
-  /** Charges `amount`, which may leave a debt. Check `waitMs` first. */
+  /** Deducts `amount` tokens, which may put the bucket into debt. Check `waitMs` first. */
   charge(amount: number, nowMs: number): void {
     assert(amount >= 0, 'the amount must not be negative');
     this.#fill(nowMs);

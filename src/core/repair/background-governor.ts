@@ -32,11 +32,11 @@ export interface BackgroundGovernorOptions {
    * that limit.
    */
   readonly requestsFullLoad?: number;
-  /** The largest event-loop delay that counts as idle. Defaults to 3, so that a slice of background work isn't seen as load. */
+  /** The largest event-loop delay that counts as idle. Defaults to 3 ms, so that background work itself doesn't count as load. */
   readonly delayMsIdle?: number;
-  /** The event-loop delay that counts as full load. Defaults to 25, because each request incurs this delay several times. */
+  /** The event-loop delay that counts as full load. Defaults to 25 ms, because each request incurs this delay several times. */
   readonly delayMsFull?: number;
-  /** The half-life of the load's decay. Defaults to 1,000. */
+  /** How long the load estimate takes to decay by half. Defaults to 1,000 ms. */
   readonly halfLifeMs?: number;
 }
 
@@ -48,7 +48,7 @@ const yields: Readonly<Record<BackgroundClass, { readonly from: number; readonly
   rebuild: { from: 0, to: 0.5 },
 };
 
-/** The extra load that lower-priority classes see while a class has work waiting. It makes them yield to that class. */
+/** While a class has work waiting, this much is added to the load of each lower-priority class, to slow those classes down. */
 const loadOfWaiting = 0.3;
 
 export class BackgroundGovernor {
@@ -71,7 +71,7 @@ export class BackgroundGovernor {
     this.#atMs = nowMs;
   }
 
-  /** From 0 (idle) to 1. */
+  /** The current load, from 0 (idle) to 1 (full load). */
   get load(): number {
     return this.#load;
   }

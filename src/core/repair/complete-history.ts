@@ -12,7 +12,7 @@
  *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
  * The cycle then repeats. The state is in memory, and is valid only for one cluster map and only while the store loses no data. A
- * restart, a corrupt record or a new map resets it. All times are in this store's running time.
+ * restart, a corrupt record or a new map resets it. All times are in running time (this store's total uptime).
  */
 
 import { lastEpoch } from '../causality/closed-epochs.ts';
@@ -33,17 +33,17 @@ export interface HistoryRules {
 
 interface Wait {
   readonly epochs: ReadonlyMap<number, number>;
-  /** Stores that appear in vector clocks but that no member had reported when the wait began. */
+  /** Replica IDs that appear in vector clocks, but that no member had reported as its own when this cycle began. */
   readonly unknown: readonly number[];
   readonly step: 'hints' | 'records';
-  /** Only exchanges that started after this time count. */
+  /** The current step counts only exchanges that started after this time. */
   readonly sinceMs: number;
   readonly compared: ReadonlySet<string>;
 }
 
 /**
- * The epoch limit for a store that has been replaced. The store's newest epoch for each key is not compacted, because the store
- * might come back.
+ * The compaction limit for a store that has been replaced. It lets every epoch be compacted except the store's newest one for each
+ * key, because the store might come back.
  */
 const allButTheNewest = lastEpoch - 1;
 /** The maximum number of unknown stores tracked at once. Any others are recorded later. */
@@ -63,7 +63,7 @@ export class CompleteHistory {
     this.#rules = rules;
   }
 
-  /** Implements `CompleteTo`. If no member has reported the store, remembers it as unknown: it is either new or gone. */
+  /** Implements `CompleteTo`. A store that no member has reported is either new or gone, and is tracked as unknown. */
   completeTo(replica: number): number {
     const epoch = this.#complete.get(replica);
     if (epoch !== undefined) return epoch;
@@ -75,7 +75,7 @@ export class CompleteHistory {
     return this.#wait?.step;
   }
 
-  /** Whether an exchange with the peer would count if it started now. */
+  /** Whether an exchange with the peer that started now would help complete the current step. */
   waitsFor(peer: string, nowMs: number): boolean {
     return this.#wait === undefined || (nowMs > this.#wait.sinceMs && !this.#wait.compared.has(peer));
   }
@@ -124,7 +124,7 @@ export class CompleteHistory {
       const isBack = epoch === allButTheNewest && this.#newest.get(replica) !== allButTheNewest;
       if (epoch > (this.#complete.get(replica) ?? 0) && !isBack) this.#complete.set(replica, epoch);
     }
-    // Every member has reported its current store since these IDs were first seen. Any ID that no member reported is gone.
+    // All members have reported their stores after these IDs were first seen, so any store that is still unknown must be gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
     this.#begin(nowMs, lost);

@@ -51,7 +51,7 @@ export class Exchange {
     this.#shape = shape;
   }
 
-  /** The fraction of shared partitions that are known to be equal or have been reported as differing. */
+  /** The fraction of shared partitions that the walk has finished with, whether they were equal or not. */
   get progress(): number {
     return this.#settled / this.#shape.partitions;
   }
@@ -112,7 +112,7 @@ export class Exchange {
           count: Math.min(groupSize, partitions - group * groupSize),
         }));
       case 3:
-        // Leaf numbers restart in each partition, so `first` encodes the partition.
+        // Each partition numbers its leaves from 0, so offset `first` by the partition to make the indexes unique.
         return parents.map((partition) => ({ first: partition * leaves, count: leaves }));
     }
   }
@@ -150,7 +150,7 @@ function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {
   return true;
 }
 
-/** Whether nodes are gaining partitions. In the cleanup phase, the new replicas already have the history of their partitions. */
+/** Whether partitions are moving to new replicas. False in the cleanup phase, when the new replicas already have their history. */
 export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean {
   return change?.step === 'copy' || change?.step === 'both';
 }

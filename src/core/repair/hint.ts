@@ -16,9 +16,9 @@ export function isLeaving({ present, change }: ChangingMap, self: NodeId): boole
 }
 
 /**
- * Returns the lost members whose hints are redirected to other nodes. In the cleanup phase, only a leaving node redirects hints.
- * Other nodes keep them, because a lost member that is still a replica will be replaced later. The hints count as copies of
- * acknowledged writes, so the replacement needs them.
+ * Returns the lost members whose hints must be redirected to other nodes. In the cleanup phase, only a leaving node redirects such
+ * hints. Every other node keeps them, because a lost member that is still a replica will be replaced later. Its replacement will
+ * need the hints, which count as copies of acknowledged writes.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
   if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
@@ -26,8 +26,8 @@ export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
 }
 
 /**
- * The nodes that may receive a hint for a key. Hints for a lost member go to the other current and future replicas, so that the
- * write keeps as many copies as were acknowledged to the client.
+ * Returns the nodes that may receive a hint for a key. Hints for a lost member go to the key's other current and future replicas,
+ * so that an acknowledged write doesn't lose one of its copies.
  */
 export function hintReceivers(
   { homes, learners }: PartitionOwners,
@@ -38,7 +38,7 @@ export function hintReceivers(
   return surviving.length === 0 ? homes : surviving;
 }
 
-/** Whether the current membership change must wait until `self` has replayed its acknowledged hints for a key. */
+/** Whether the current membership change must wait for `self` to replay its hints for acknowledged writes to a key. */
 export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners }: PartitionOwners): boolean {
   if (map.change?.step === 'tidy') return isLeaving(map, self);
   return groups.length > 1 || learners.length > 0;
@@ -46,7 +46,7 @@ export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners 
 
 /** Durable watermarks of the store that receives a hint. */
 export interface HintMarks {
-  /** The receiver's latest watermark, as known to the sender when it stored the hint. 0 if the sender knew none. */
+  /** The receiver's latest watermark that the sender knew of when storing the hint, or 0 if the sender didn't know of any. */
   readonly receiverMark: number;
   /** A hint whose `receiverMark` is below this value may be older than a tombstone that was collected in the key's partition. */
   readonly collectedMark: number;
@@ -64,6 +64,7 @@ export function isHintOutdated(
   outlivesCollected: () => boolean,
 ): boolean {
   if (receiverMark < collectedMark && !outlivesCollected()) return true;
-  // The hint was meant for the node's previous store. Anti-entropy fills the new one.
+  // A watermark that predates this store means that the hint was meant for the node's previous store. Anti-entropy will bring this
+  // store up to date instead.
   return receiverMark !== 0 && receiverMark < bornMark;
 }

@@ -16,7 +16,7 @@ export interface ListedKey {
 
 export interface ListingPage {
   readonly entries: readonly ListedKey[];
-  /** True if another page follows, in which case this page must not be empty. */
+  /** True if another page follows. A page that sets this flag must not be empty. */
   readonly more: boolean;
 }
 
@@ -96,7 +96,7 @@ function unread(): Side {
   return { entries: [], position: 0, more: true, last: undefined };
 }
 
-/** A corrupt record has no digest and equals nothing, not even another corrupt record. */
+/** A corrupt record has no digest, so it never matches any other record, even another corrupt one. */
 function sameDigest(a: Uint8Array, b: Uint8Array): boolean {
   return a.length > 0 && a.length === b.length && compareBytes(a, b) === 0;
 }

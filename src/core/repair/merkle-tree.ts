@@ -17,14 +17,14 @@ import type { Token } from '../layout/token.ts';
 
 /** With 4,096 partitions and a million keys, a leaf covers about four keys. */
 export const leavesPerPartition = 64;
-/** The number of shared partitions under each level 1 node. */
+/** The number of shared partitions under each tree node at level 1. */
 export const partitionsPerGroup = 64;
 /** The size of a hash on the wire and on disk, where it is big-endian. */
 export const treeHashBytes = 8;
 /** The maximum number of parents in one request. */
 export const treeParentsMax = 1_024;
 
-/** 0: the root. 1: groups of partitions. 2: the partitions of groups. 3: the leaves of partitions. */
+/** A level of the tree: 0 is the root, 1 holds groups of partitions, 2 holds partitions and 3 holds leaves. */
 export type TreeLevel = 0 | 1 | 2 | 3;
 
 /** A 64-bit hash as two unsigned 32-bit halves. */
@@ -41,7 +41,8 @@ export function leafOf(token: Token, partitionCount: number): number {
 
 /** Returns a key's contribution to its leaf. */
 export function elementHash(token: Token, digest: TreeHash): TreeHash {
-  // Murmur3 rounds in two orders. With a linear hash, two keys in a leaf could swap records undetected.
+  // Mix the inputs with Murmur3 rounds, in a different order for each half of the hash. The hash must be nonlinear, or two keys in
+  // a leaf could swap records without changing the leaf.
   let high = round(0x9e3779b9, token.high);
   high = round(high, digest.low);
   high = round(high, token.low);
@@ -115,7 +116,8 @@ export class TreeTable {
   hashOfAll(partitions: readonly PartitionId[], slotOf: Int32Array): TreeHash {
     const hashes = this.#partitions;
     let [high, low] = [0, 0];
-    // Avoid iterators and allocations: an exchange hashes thousands of partitions at once, which blocks client requests.
+    // Avoid iterators and allocations. An exchange hashes thousands of partitions at once, and client requests wait until it's
+    // done.
     for (let at = 0; at < partitions.length; at++) {
       const slot = slotOf[partitions[at] as number] ?? -1;
       if (slot < 0) continue;

@@ -8,7 +8,7 @@
  *   settled    An eighth of the grace period later, those records are deletable.
  *
  * Retained exchanges are at least a sixteenth of the grace period apart, which bounds the list however often exchanges run. All
- * times are in this store's running time.
+ * times are in running time (this store's total uptime).
  *
  * The proof holds only if the peer's store isn't rolled back. Every handshake checks `stillHolds` and discards invalidated
  * exchanges. An exchange that has reached the "relied on" stage is never discarded this way, because its fence makes this node
@@ -19,12 +19,12 @@ import { type HandshakeStore, isSameProcess, type StoreProcess } from '../member
 
 /** A successful exchange. */
 export interface EndedExchange {
-  /** A time before the first hash was read. Every record that arrived earlier was on disk when that hash was read. */
+  /** A time just before the exchange read its first hash. Every record that arrived before this time was on disk by that read. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
   /** The peer process that served the whole exchange. */
   readonly process: StoreProcess;
-  /** The peer's durable watermark at the end of the exchange. The peer persisted it after all the compared data. */
+  /** The peer's durable watermark at the end of the exchange. The peer flushed all the compared data before persisting it. */
   readonly peerMark: number;
 }
 
@@ -59,12 +59,12 @@ export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 
 /** The minimum spacing of retained exchanges, as a fraction of the grace period. */
 const spacingPart = 1 / 16;
-/** How long an exchange is relied on before anything is deleted, as a fraction of the grace period. */
+/** The delay between relying on an exchange and deleting the records that it confirmed, as a fraction of the grace period. */
 const settlePart = 1 / 8;
-/** The maximum length of each list. It exceeds the number of exchanges that fit into 1.5 grace periods. */
+/** The maximum length of the `maturing` and `relied` lists. Fewer exchanges than this are retained in 1.5 grace periods. */
 export const exchangesKeptMax = 64;
 
-/** Adds an exchange that just ended. Returns `kept` itself if the exchange is too close to the previous one or the list is full. */
+/** Adds an exchange that just ended. Returns `kept` unchanged if it started too soon after the last one, or the list is full. */
 export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: number): PeerExchanges {
   const last = kept.maturing.at(-1) ?? kept.relied.at(-1);
   if (last !== undefined && ended.startedAtMs - last.startedAtMs < graceMs * spacingPart) return kept;
@@ -74,7 +74,7 @@ export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: nu
 }
 
 /**
- * Records this store's watermark in exchanges that ended at least half a grace period ago. Returns `kept` itself if none is due.
+ * Sets `ownMark` on the exchanges that ended at least half a grace period ago. Returns `kept` unchanged if none of them needs it.
  */
 export function withOwnMark(
   kept: PeerExchanges,
@@ -115,7 +115,7 @@ export function relyOn(
   const settled = kept.relied.findLastIndex((each) => isSettledBy(each, nowMs, graceMs));
   return {
     maturing: kept.maturing.filter((each) => each.startedAtMs > mature.startedAtMs),
-    // Exchanges before the newest settled one add no information.
+    // Drop the exchanges that precede the newest settled one, because it supersedes them.
     relied: [...kept.relied.slice(Math.max(0, settled)), { ...mature, reliedAtMs: nowMs }].slice(
       -exchangesKeptMax,
     ),
@@ -136,7 +136,7 @@ export function settledExchange(
   return kept.relied.findLast((each) => isSettledBy(each, nowMs, graceMs));
 }
 
-/** Whether the store in a handshake still has everything that it had when the exchange ended. */
+/** Whether the store that a handshake describes still has all the data that it had when the exchange ended. */
 export function stillHolds(
   ended: Pick<EndedExchange, 'process' | 'peerMark'>,
   store: HandshakeStore,

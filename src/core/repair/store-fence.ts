@@ -27,7 +27,10 @@ export function stricterFence(one: Fence | undefined, other: Fence): Fence {
 
 const completeMark = Number.MAX_SAFE_INTEGER;
 
-/** Returns a fence that rejects a store at any watermark. It's set once tombstone collection relies on the store's replacement. */
+/**
+ * Returns a fence that always rejects the store. This fence is set on a replaced store once tombstone collection relies on an
+ * exchange with the store that replaced it.
+ */
 export function completeFence(replicaId: number): Fence {
   return { process: { replicaId, generation: 0, openedAtMark: 0 }, mark: completeMark };
 }
@@ -60,7 +63,7 @@ export function isOutdated(
   }
   const own = fenceOf(store.replicaId);
   if (own !== undefined && !isSameProcess(own.process, store) && store.openedAtMark < own.mark) return true;
-  // If the current ID has a fence, the former ID was already checked when collection first relied on the store.
+  // If the store's current ID has a fence, its former ID was already checked before that fence was set.
   if (store.formerReplicaId === 0 || own !== undefined) return false;
   const former = fenceOf(store.formerReplicaId);
   return former !== undefined && store.formerMark < former.mark;

@@ -12,7 +12,7 @@
  *   and the other stores are fenced. Reads report the key as absent.
  * - deletable: a little more time has passed, so all replicas report the key as absent before any of them removes it.
  *
- * Fields that end in `Micros` use the hybrid clock. Those that end in `Ms` use this store's running time (running-time.ts).
+ * Fields that end in `Micros` use the hybrid clock. Those that end in `Ms` use running time, the store's total uptime.
  */
 
 import { ByteReader } from '../binary.ts';
@@ -23,7 +23,7 @@ import { deathOfEncodedState, deathOfState } from '../crdt/typed-state.ts';
 import type { Bucket } from '../layout/bucket.ts';
 
 export interface Death {
-  /** The time from which all versions read as deleted. It may be in the future, and is 0 if there are no versions. */
+  /** The time at which all of the record's versions are deleted or expired. It may be in the future. 0 if there are no versions. */
   readonly deadSinceMicros: number;
   /** The longest TTL among the versions, or 0 if all are deletions. */
   readonly ttlMicros: number;
@@ -35,7 +35,7 @@ export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 
   let ttlMicros = 0;
   for (const { value, writtenAt, expiresAt } of versions) {
     if (value !== undefined && expiresAt === undefined) return undefined;
-    // A deletion is dead from the time it was written, even if it has an expiry.
+    // A deletion marker counts as dead as soon as it is written, even if it has an expiration time.
     const died = value === undefined ? writtenAt : (expiresAt as number);
     if (died > deadSinceMicros) deadSinceMicros = died;
     if (died - writtenAt > ttlMicros) ttlMicros = died - writtenAt;
@@ -60,7 +60,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
   if (format < 1 || format > newestFormat) return undefined;
-  // A clock with compacted entries must be decoded in order to parse the versions.
+  // If the vector clock has compacted entries, decode it instead of skipping it, because it's needed to parse the versions.
   const clock = format % 2 === 0 ? readClosedClock(reader) : undefined;
   for (let left = clock === undefined ? reader.varint() : 0; left > 0; left--) {
     reader.skip(8);
@@ -102,13 +102,13 @@ const requestIdLength = 16;
 
 /** A tombstone's arrival time, which comes from the index, and the cutoff times, which come from the exchange log. */
 export interface TombstoneTimes {
-  /** When this exact record arrived. If unknown, the record is treated as having just arrived. */
+  /** When this exact record arrived on this node. If the time is unknown, the record is treated as having just arrived. */
   readonly arrivedAtMs: number | undefined;
   /** Records that arrived before this time are on every other replica. `undefined` if some replica has never synced. */
   readonly confirmedBeforeMs: number | undefined;
   /** Like `confirmedBeforeMs`, but a grace period has passed and the fences are durable. */
   readonly collectableBeforeMs: number | undefined;
-  /** Like `collectableBeforeMs`, but the settling delay has also passed. */
+  /** Like `collectableBeforeMs`, but the other replicas have also had time to start reporting these keys as absent. */
   readonly deletableBeforeMs: number | undefined;
 }
 
@@ -161,7 +161,7 @@ export function outlivesCollected(
       writtenAt > diedMicros && (conflictPolicy === 'last-write-wins' || isNeverCollected(dot)),
   );
   if (state === undefined) return areNewer;
-  // The parts of a CRDT have no timestamps, but none of them is older than the key's first update.
+  // A CRDT's elements have no timestamps, so use the time of the key's first update as a lower bound for all of them.
   const { isFirst, setAt } = state.expiry;
   return areNewer && isFirst && setAt > diedMicros && clock.every(isNeverCollected);
 }
@@ -178,7 +178,7 @@ function hasPassed(
   return livedMs >= death.ttlMicros / microsPerMs + rules.graceMs;
 }
 
-/** The comparison is strict. A record that arrived in the millisecond when an exchange started may have missed that exchange. */
+/** Uses a strict comparison, because an exchange may miss a record that arrives in the same millisecond as the exchange starts. */
 function isBefore(arrivedAtMs: number | undefined, beforeMs: number | undefined): boolean {
   return arrivedAtMs !== undefined && beforeMs !== undefined && arrivedAtMs < beforeMs;
 }

@@ -22,7 +22,7 @@ import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {
   plan(wish: ChangeSpec): Promise<ChangePlan | Rejection>;
-  /** Takes a `ChangePlan.id` and resolves with the first map of the change. */
+  /** Starts the plan with this `ChangePlan.id`, and resolves with the first cluster map of the membership change. */
   apply(planId: string): Promise<DecidedMap | Rejection>;
   /**
    * Aborts the change in progress. `lost` lists nodes that are permanently down, which the change must not wait for. A change in
@@ -30,12 +30,12 @@ export interface Administration {
    * replaced.
    */
   abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Rejection>;
-  /** Every member that is not lost must be up. */
+  /** Chooses new voters. Every member that is not declared lost must be up. */
   recover(wish: RecoveryRequest): Promise<RecoveredCluster | Rejection>;
   status(): Promise<ClusterStatus>;
   /** `bucket` must have all defaults filled in. */
   createBucket(bucket: Bucket): Promise<DecidedMap | Rejection>;
-  /** Permanently deletes a bucket. Its name can be reused once all members have dropped its data. */
+  /** Permanently deletes a bucket. The bucket's name can be reused once all members have dropped the bucket's data. */
   deleteBucket(name: string): Promise<DecidedMap | Rejection>;
   updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection>;
   /** Returns a revision greater than any that this node's partitions have issued. */
@@ -50,16 +50,16 @@ export interface Administration {
   ): Promise<DecidedMap | Rejection>;
 }
 
-/** A batch of changes, combined so that data moves only once. New nodes supply their own zones and addresses. */
+/** A set of membership changes that are applied together, so data moves only once. New nodes report their own zone and address. */
 export interface ChangeSpec {
   /** Nodes from `ClusterStatus.waiting`. */
   readonly add?: readonly NodeId[];
   readonly remove?: readonly NodeId[];
-  /** Pairs of a member and the waiting node that takes over exactly its partitions. */
+  /** The members to replace, each paired with the waiting node that takes over all of its partitions and no others. */
   readonly replace?: readonly (readonly [member: NodeId, by: NodeId])[];
   readonly weights?: Readonly<Record<string, number>>;
   readonly zones?: Readonly<Record<string, string>>;
-  /** Removed or replaced nodes that are permanently down. Data that only they held is lost. */
+  /** The removed or replaced nodes that are permanently down. Any data stored only on them is lost. */
   readonly lost?: readonly NodeId[];
 }
 
@@ -80,7 +80,7 @@ export interface DecidedMap {
 }
 
 export interface RecoveryRequest {
-  /** Members that are permanently down. Data that only they held is lost. Empty if the voters lost only their disks. */
+  /** Members that are permanently down. Any data stored only on them is lost. Empty if the voters are up but lost their disks. */
   readonly lost?: readonly NodeId[];
   /** The cluster ID. The operator must supply it as confirmation, because data on the lost nodes can't be restored afterward. */
   readonly confirm: string;
@@ -130,7 +130,7 @@ export interface ObservedChange {
   readonly state: 'running' | 'done' | 'aborted';
   /** The version of the change's latest map. */
   readonly mapNumber: number;
-  /** The time from when this node learned of the change until now, or until the change ended. */
+  /** How long the change has been running, or how long it ran. Measured from when this node learned of the change. */
   readonly durationMs: number;
 }
 

@@ -110,7 +110,8 @@ export class ClusterAdministration implements Administration {
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
-    // If the new plan omits a node that was joining, mark its store lost. Its copied data would be stale if it joined later.
+    // If the new plan omits a node that was joining, mark that node's store as lost. Otherwise the node could join later with stale
+    // copies of the data.
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
     const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
     const stores = lastStoresOf(this.#deps, [...lost, ...dropped.map(({ id }) => id)]);
@@ -151,7 +152,7 @@ export class ClusterAdministration implements Administration {
       if (present.has(id) && other.has(id)) return 'member';
       return present.has(id) === isFormer ? 'coming' : 'leaving';
     };
-    // Ignore a member that has not adopted this map, because its report describes the previous one.
+    // Ignore the report of a member that has not adopted this map yet, because the report refers to the previous map.
     const progressOf = (id: NodeId): ChangeProgress | undefined => {
       const response = responses.get(id);
       return response !== undefined && response.number >= map.number ? response : undefined;
@@ -205,7 +206,7 @@ export class ClusterAdministration implements Administration {
 
   async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
     let outcome: DecidedMap | Rejection | undefined;
-    /** The result of an earlier attempt that may still have taken effect. */
+    /** The result of an earlier attempt whose outcome is unknown. That attempt may have taken effect. */
     let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
@@ -271,7 +272,7 @@ export class ClusterAdministration implements Administration {
     );
   }
 
-  /** Completes the request with the addresses, zones and weights that the new nodes reported. */
+  /** Fills in the addresses, zones and weights that the new nodes reported. */
   #requestOf({ add = [], replace = [], ...rest }: ChangeSpec): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));

@@ -43,7 +43,7 @@ export async function recoverCluster(
   const forgetful = votersWithNewStores(deps, layout.map, lost);
   const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
   const outcome = await next.decide(draft, lost);
-  // An earlier attempt, or an attempt by another operator, may have succeeded instead.
+  // An earlier attempt, or another operator, may have completed the same recovery. That also counts as success.
   const map = outcome.kind === 'decided' ? outcome.map : layout.map;
   if (map.number === draft.number && map.lost.join() === draft.lost.join())
     return { kind: 'recovered', map, left: copiesLeft(map, lost, layout.hash64) };
@@ -64,7 +64,7 @@ export function lastStoresOf(
   return nodes.flatMap((id) => lastStoreOf(id) ?? deciders.find(({ node }) => node === id)?.store ?? []);
 }
 
-/** Brings all survivors to the newest map that any of them has. Returns a rejection if the recovery can't proceed. */
+/** Updates all surviving members to the newest map that any of them has. Returns a rejection if the recovery can't proceed. */
 async function syncSurvivors(
   deps: RecoveryDependencies,
   lost: readonly NodeId[],
@@ -79,7 +79,8 @@ async function syncSurvivors(
     if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
-    // Probe the lost nodes, because a recovery is irreversible and this node may have only just lost its connections.
+    // Probe the nodes that were declared lost. A recovery is irreversible, and they may only be briefly disconnected from this
+    // node.
     const responding = await Promise.all(lost.map((node) => deps.fetcher.responds(node)));
     const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);
@@ -152,7 +153,7 @@ function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: rea
   return able.length >= needed;
 }
 
-/** Returns the survivors that have lost the store with which they voted on linearizable keys. */
+/** Returns the surviving members whose voting store for linearizable keys has been replaced by a new store. */
 function votersWithNewStores(
   { storeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,

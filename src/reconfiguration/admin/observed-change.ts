@@ -9,7 +9,7 @@ import type { ObservedChange } from './administration.ts';
 export class ChangeObserver {
   readonly #layout: Pick<ClusterLayout, 'map'>;
   readonly #clock: Clock;
-  /** `before` is the arrangement from before the change. */
+  /** The change in progress, if any. `before` is the cluster's arrangement before the change began. */
   #running: { readonly begunMs: number; readonly before: Arrangement } | undefined;
   #ended: ObservedChange | undefined;
 

@@ -36,7 +36,8 @@ export class AddressRecorder {
     const { map, self } = layout;
     // Map 1 is derived from the configuration file. Creating a second map would make the cluster ignore that file.
     if (map.number === 1 || !layout.isMember(self.id) || env.clock.monotonicMs() < this.#notBeforeMs) return;
-    // Only the first eligible member proposes, so that members with different views don't undo each other's maps.
+    // Only the eligible member with the lowest ID proposes. Otherwise members that see different addresses could undo each other's
+    // updates.
     if (layout.others.some(({ id }) => id < self.id && handshakeOf(id)?.address !== undefined)) return;
     const moved = mapAt(map, ({ id }) =>
       id === self.id || handshakeOf(id) !== undefined ? layout.member(id) : undefined,

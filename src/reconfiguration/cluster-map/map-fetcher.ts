@@ -32,7 +32,7 @@ const probeTimeoutMs = 1_000;
 
 export class MapFetcher {
   readonly #deps: MapFetcherDependencies;
-  /** At most one fetch per source is in flight. */
+  /** The fetches in flight, at most one per source node. */
   readonly #fetches = new Map<string, Promise<void>>();
 
   constructor(dependencies: MapFetcherDependencies) {

@@ -20,7 +20,7 @@ export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'store
     IdentityStore,
     'replicaId' | 'format' | 'mapVotes' | 'saveMapVotes' | 'saveClusterMap'
   >;
-  /** Does slow preparation before requests are paused. Also called for a map that is only proposed. */
+  /** Does the slow work needed to adopt a map, before requests are paused. Also called for proposed maps that may not be chosen. */
   readonly prepare: (map: ClusterMap) => Promise<void> | void;
   /** Drops data that must not exist under this map. Requests are paused while it runs. Rejects with EngineError. */
   readonly dropObsolete: (map: ClusterMap) => Promise<void>;
@@ -98,7 +98,7 @@ export class MapKeeper {
     };
   }
 
-  /** Prepares for a proposed map before it is chosen. Once peers adopt the map, their requests block until this node adopts it. */
+  /** Prepares for a proposed map early, because peers that adopt the map first must wait for this node to adopt it too. */
   async #prepareEarly(map: ClusterMap): Promise<void> {
     try {
       await this.#deps.prepare(map);
@@ -116,7 +116,8 @@ export class MapKeeper {
     const { layout, identity, prepare, dropObsolete } = this.#deps;
     await prepare(this.#newest);
     const map = this.#newest;
-    // Pause requests before the map is queued. Otherwise a write under the old map could be stored after the new one.
+    // Pause requests before queuing the map for the disk. Otherwise a write accepted under the old map could be stored after the
+    // new map.
     layout.holdCalls(map.number);
     await dropObsolete(map);
     await identity.saveClusterMap(encodeMap(map), formatOfMap(map));

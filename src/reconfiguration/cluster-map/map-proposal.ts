@@ -11,7 +11,7 @@ import type { RequestFailure, RequestOutcome } from '../../peer-link/peer-reques
 import { type AskMember, memberTimeoutMs } from '../member-calls.ts';
 import type { MapVoter } from './map-voter.ts';
 
-/** The chosen map may differ from the proposed one. */
+/** The result of a proposal. The chosen map may differ from the proposed one. */
 export type ProposalOutcome =
   | { readonly kind: 'decided'; readonly map: ClusterMap }
   /**
@@ -48,7 +48,7 @@ export async function proposeMap(
     const map = await round.run();
     if (map !== undefined) return { kind: 'decided', map };
     mayFollow ||= round.asksFor === text;
-    // There is no competing proposer, so another ballot would fail in the same way.
+    // No competing proposer preempted this ballot, so retrying with a higher one would fail in the same way.
     if (round.heard <= ballot) return { kind: 'undecided', reason: round.problems, mayFollow };
     heard = round.heard;
     await sleep(timers, random.fraction() * pauseMsMax);

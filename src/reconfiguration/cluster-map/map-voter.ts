@@ -49,7 +49,7 @@ export class MapVoter {
     return accepted && decodeMap(accepted.map);
   }
 
-  /** Returns a reason to reject a recovery map that declares a live member lost. */
+  /** Returns a reason to reject the proposed recovery if it lists a member as lost even though that member is up. */
   objectionTo(proposed: ClusterMap): string | undefined {
     const { storeOf, map } = this.#deps;
     if (proposed.number !== recoveredNumber(map().number)) return undefined;
@@ -66,7 +66,7 @@ export class MapVoter {
     const store = identity.replicaId;
     const rejection = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
     if (map.number >= number) return { ...rejection, map: encodeMap(map) };
-    // A node that is more than one map behind doesn't know the voters. The proposer will send it the current map and retry.
+    // A node that is more than one map behind doesn't know who the voters are. The proposer will send it the current map and retry.
     const isNext = number === map.number + 1 && mayVote(electorateOf(map), self, store);
     if (!isNext && number !== recoveredNumber(map.number)) return rejection;
     const before = votesOn(number, this.#votes);

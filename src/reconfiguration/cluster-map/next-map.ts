@@ -81,8 +81,8 @@ export class NextMap {
     const [were, now] = [idsOf(present), idsOf(map)];
     // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
     await this.tell(map, without(were, now));
-    // Notify all members at once, because requests between them wait until both sides have the map. Links to new members exist only
-    // after this node has adopted the map.
+    // Notify all members concurrently, because a request between two members blocks until both have the map. The exception is new
+    // members, which this node can reach only after adopting the map itself.
     await Promise.all([
       this.tell(
         map,
@@ -111,7 +111,7 @@ export class NextMap {
     return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
   }
 
-  /** Returns true if the voting stores for linearizable keys should change. See `decide` for `level`. */
+  /** Returns true if the voting stores for linearizable keys should change. `level` lists the stores that are in sync. */
   needsVoters(level: readonly number[] = []): boolean {
     const { map } = this.#deps.layout;
     return JSON.stringify(this.#votersOf(map, level)) !== JSON.stringify(map.voters);
@@ -138,7 +138,7 @@ export class NextMap {
     return taken;
   }
 
-  /** `before` lists the previous voters, which may be chosen again. */
+  /** Selects the voters for a new map. `before` lists the previous voters, which may be chosen again. */
   #voterIdsOf(draft: MapDraft, before: readonly VoterEntry[]): readonly VoterEntry[] {
     const { present, change, lost } = draft;
     const { storeOf } = this.#deps;
@@ -147,7 +147,8 @@ export class NextMap {
       return chooseVoters({ members, before, storeOf, lost });
     };
     const chosen = chosenFrom(present.members);
-    // If no current member is up, fall back to joining and leaving ones. Without voters, the change could never advance.
+    // If none of the current members is up, pick voters from the joining and leaving nodes too. Without voters, the change could
+    // never advance.
     return chosen.length > 0 ? chosen : chosenFrom(membersOf(draft));
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Runs on a node that is not a member yet. The node fetches the cluster map from the seeds, registers with every member, and waits
- * until a map includes it. Seeds are used only for discovery, so they can stay in the service file.
+ * Joins a node to a cluster. The node fetches the cluster map from the seeds, registers with every member, and waits until it
+ * appears in the map. Seeds are used only for discovery, so it's safe to leave them configured after the node has joined.
  */
 
 import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
@@ -124,7 +124,7 @@ class WaitToJoin {
         return;
       }
       if (isFirst) onWaiting(map);
-      // Register with every member, so that any of them can plan to add this node.
+      // Register with every member, so that an operator can use any of them to add this node.
       for (const { host, peerPort } of members) this.#dial({ host, port: peerPort });
     } else if (member.host === self.host && member.peerPort === self.peerPort) this.#found.resolve(map);
     else if (isFirst) this.#takeOver(member, map);

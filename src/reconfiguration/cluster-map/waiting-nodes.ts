@@ -1,4 +1,4 @@
-/** Tracks the nodes that have registered with this member to join the cluster. They receive only the cluster map. */
+/** Tracks the nodes that have asked this member to join the cluster. Until they are added, they receive only the cluster map. */
 
 import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
@@ -34,7 +34,7 @@ export class WaitingNodes implements BackgroundService {
     });
   }
 
-  /** The waiting nodes, sorted by ID. If two have the same ID, the later one wins. */
+  /** The waiting nodes, sorted by ID. If two have the same ID, only the one that registered last is listed. */
   get list(): readonly WaitingNode[] {
     const byId = new Map<string, WaitingNode>();
     for (const node of this.#waiting.values()) if (node !== undefined) byId.set(node.id, node);

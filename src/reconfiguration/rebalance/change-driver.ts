@@ -26,7 +26,7 @@ export interface ChangeDriverDependencies extends AddressRecorderDependencies {
 }
 
 const lookMs = 500;
-/** The extra polling delay for each available voter with a lower ID. */
+/** A voter polls this much less often for each available voter that has a lower ID than its own. */
 const fallbackMs = 5_000;
 
 export class ChangeDriver implements BackgroundService {
@@ -66,7 +66,8 @@ export class ChangeDriver implements BackgroundService {
   async #pollIfDue(): Promise<void> {
     const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
-    // Map 1 has no voters and no change to drive. A next map is needed only to name the voting stores of linearizable keys.
+    // The initial map lists no voters and has no membership change. It needs a successor only if there are linearizable buckets,
+    // whose voting stores must be recorded in a map.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
     if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;

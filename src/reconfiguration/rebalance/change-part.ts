@@ -61,7 +61,7 @@ export interface ChangePartDependencies {
   readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
   readonly copyPartitions: CopyPartitions;
   readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
-  /** Returns the newest epoch that has no writes left in this node's hints. See `SettledStore`. */
+  /** Returns the newest epoch whose writes are no longer waiting in any of this node's hints. See `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
   /** Returns true if this store is in sync and may replace a lost voting store for linearizable keys. */
@@ -79,13 +79,13 @@ const incompleteReasons = {
 export class ChangePart implements BackgroundService {
   readonly #deps: ChangePartDependencies;
   readonly #tasks: TaskGroup;
-  /** Work for a new map waits until the work for the previous map has ended. */
+  /** Ensures that the work for a new map doesn't start until the work for the previous map has ended. */
   readonly #exclusive = new Semaphore(1);
-  /** Aborted by the next map, or by `stop`. */
+  /** Aborted when this node adopts a new map, or when `stop` is called. */
   #underMap = new AbortController();
   #plan: CopyPlan | undefined;
   #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
-  /** The totals copied in earlier changes. */
+  /** The number of records and bytes copied in earlier membership changes. */
   #before = { records: 0, bytes: 0 };
   /** The exchanges that have succeeded under the current map, as `ownerClass peer`. */
   #compared = new Set<string>();
@@ -125,7 +125,7 @@ export class ChangePart implements BackgroundService {
     if (await this.#deps.unownedRecords.dropMissed(map)) this.#plan = undefined;
   }
 
-  /** The totals copied since this process started. */
+  /** The number of records and bytes copied since this process started. */
   get copied(): { readonly records: number; readonly bytes: number } {
     const { records, bytes } = this.#counts;
     return { records: this.#before.records + records, bytes: this.#before.bytes + bytes };
@@ -246,7 +246,7 @@ export class ChangePart implements BackgroundService {
     return isComplete;
   }
 
-  /** Returns the keys that a peer may lack in the partitions being transferred to it, or `undefined` if it may lack any key. */
+  /** Returns the keys that may still need to be transferred to a peer, or `undefined` if they're unknown. */
   #lateKeysFor(peer: NodeId, ownerClass: OwnerClass): readonly Uint8Array[] | undefined {
     const { layout, lateWrites } = this.#deps;
     return lateWrites.keysFor(peer)?.filter((recordKey) => {
@@ -256,7 +256,7 @@ export class ChangePart implements BackgroundService {
     });
   }
 
-  /** Syncs everything that was merged, and advances the durable watermark so that peers can detect a rollback past this point. */
+  /** Flushes all merged records to disk, and advances the durable watermark so that peers can detect a rollback past this point. */
   async #flush(): Promise<void> {
     const { store } = this.#deps;
     await store.flush();

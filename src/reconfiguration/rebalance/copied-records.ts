@@ -37,7 +37,7 @@ const mergeOptions = { sync: false, restoreCorrupt: true, unread: true } as cons
 export class CopiedRecords {
   readonly #deps: CopiedRecordsDependencies;
   readonly #partition: PartitionId;
-  /** For each Merkle tree, a shadow tree that contains only the copied records. */
+  /** Maps each Merkle tree to a shadow tree that covers only the copied records. */
   readonly #copied = new Map<PartitionTree, PartitionTree>();
   #last: Uint8Array | undefined;
 
@@ -48,10 +48,10 @@ export class CopiedRecords {
 
   /** Resolves when the records are stored, without an fsync. Rejects with EngineError, or MalformedError for an invalid record. */
   async store(entries: readonly { readonly key: Uint8Array; readonly record: Uint8Array }[]): Promise<void> {
-    /** All records in a batch share one promise. */
+    /** The pending disk writes. A set removes duplicates, because records in the same batch share one promise. */
     const stored = new Set<Promise<unknown> | undefined>();
     for (const { key, record } of entries) {
-      // Copy the key, because it may outlive the message.
+      // Copy the key out of the message buffer, because the key may be needed after that buffer is released.
       const recordKey = allocateBytes(key.length);
       recordKey.set(key);
       stored.add(this.#queue(recordKey, record));

@@ -18,8 +18,8 @@ export interface CopyPaceDependencies {
 /** The urgent copy rate, as a multiple of `keysPerSecond`. By default, a new node receives a million records in 45 s. */
 const urgentFactor = 2.2;
 /**
- * The normal copy rate, as a multiple of `keysPerSecond`. It is lower than the urgent rate because, when a node leaves, the
- * remaining nodes copy in parallel, so each needs only part of the total throughput.
+ * The normal copy rate, as a multiple of `keysPerSecond`. It can be lower than the urgent rate, because when a node leaves, all the
+ * remaining nodes copy in parallel and their rates add up.
  */
 const usualFactor = 0.7;
 /** Below this request rate, the cluster counts as idle. The threshold leaves room for internal requests such as progress polls. */
@@ -37,7 +37,7 @@ export class CopyPace {
   readonly #tokens: TokenBucket;
   readonly #signal: AbortSignal;
   #sample: { readonly atMs: number; readonly calls: number };
-  /** Assumed true until the first measurement. */
+  /** Whether clients are sending requests. Assumed true until the first measurement. */
   #hasClients = true;
   #budget = 0;
   #refilling: Promise<void> | undefined;
@@ -55,7 +55,7 @@ export class CopyPace {
     this.#sample = { atMs: env.clock.monotonicMs(), calls: peers.clientCallsServed };
   }
 
-  /** Waits for budget and returns how many of the `wanted` records may be stored. May return 0 after an abort. */
+  /** Waits until the rate limit allows more records, and returns how many, up to `wanted`. May return 0 after an abort. */
   async take(wanted: number): Promise<number> {
     while (this.#budget === 0 && !this.#signal.aborted) {
       this.#refilling ??= this.#refill();
@@ -73,7 +73,7 @@ export class CopyPace {
     this.#refilling = undefined;
   }
 
-  /** Waits in short steps, because the rate limit is lifted as soon as the clients go idle. */
+  /** Sleeps in short intervals, so that the wait can end as soon as clients go idle and the rate limit no longer applies. */
   async #waitForTokens(): Promise<void> {
     const { clock, timers } = this.#deps.env;
     while (this.#seesClients() && !this.#signal.aborted) {

@@ -26,7 +26,7 @@ export interface DroppedBucketsDependencies {
     removeCorrupt(place: RecordPlace): boolean;
   };
   readonly throttle: Throttle;
-  /** How long after a bucket's deletion a write that was already in flight can still create a hint. */
+  /** How long in-flight writes can keep creating hints for a bucket after it has been deleted. */
   readonly writesEndMs: number;
 }
 
@@ -64,15 +64,15 @@ export class DroppedBuckets implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** This node has dropped all buckets that were deleted by maps up to this version. */
+  /** The map version up to which this node has finished dropping deleted buckets. */
   get upTo(): number {
     const { map } = this.#deps.layout;
     return hasNamesInUse(map) ? this.#droppedUpTo : map.number;
   }
 
   /**
-   * Drops the buckets whose deletion this node missed, because their names may have been reused. Call it before adopting `map`,
-   * while writes are paused.
+   * Drops the data of any bucket that was deleted without this node noticing, because a new bucket may have the same name. Call
+   * this before adopting `map`, while writes are paused.
    */
   async prepare(map: ClusterMap): Promise<void> {
     const { layout } = this.#deps;

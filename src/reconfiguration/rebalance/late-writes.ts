@@ -24,12 +24,12 @@ interface Known {
   readonly names: Set<string>;
 }
 
-/** Beyond this many keys, a full exchange is faster. */
+/** The maximum number of keys to track. With more keys than this, a full exchange is faster. */
 const keysMax = 200_000;
 
 export class LateWrites {
   readonly #deps: LateWritesDependencies;
-  /** `undefined` if the set of keys is incomplete. */
+  /** The tracked keys, or `undefined` if some writes weren't tracked. */
   #known: Known | undefined;
 
   constructor(dependencies: LateWritesDependencies) {
@@ -72,7 +72,7 @@ export class LateWrites {
   }
 }
 
-/** Returns false if the change was aborted or this node skipped a map. */
+/** Whether `map` moves the change from the joint phase to cleanup. False if it was aborted or this node skipped a map. */
 function haveNewOwnersTakenOver(map: Change, before: Change): boolean {
   const isNext = map.number === before.number + 1;
   if (!isNext || map.change?.step !== 'tidy' || before.change?.step !== 'both') return false;

@@ -65,7 +65,7 @@ export class PartitionCopy {
     return missing.size === 0;
   }
 
-  /** The copy also ends as soon as a newer map is being stored, because that map may delete a bucket that is being copied. */
+  /** Whether to stop copying. The copy stops as soon as this node starts storing a newer map, which may delete a bucket. */
   get #isOver(): boolean {
     return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
   }
@@ -74,7 +74,7 @@ export class PartitionCopy {
     const { trees, peers } = this.#deps;
     // Build the trees first, because doing so after the copy would reread all copied records.
     if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
-    // Restart from the first key with each source, because it may have records that the previous source lacked.
+    // After switching to another source, start again from the first key. The new source may have records that the last one lacked.
     for (const source of copySources(this.#request.ownersOf(partition), peers, partition)) {
       if (await this.#copyFrom(source, partition)) return true;
       if (this.#isOver) break;

@@ -25,7 +25,7 @@ const readsMax = 2;
 
 export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCalls {
   const reads = new Semaphore(readsMax);
-  /** Returns true if the node gains the bucket's keys in the current change, or must rebuild them after losing its store. */
+  /** Whether the node needs this bucket's keys, either because it is gaining them or because it is rebuilding a lost store. */
   const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) return false;
@@ -61,7 +61,7 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
   return {
     readRange: async ({ partition, after, bytesMax: wanted }, { node }) => {
       const limit = Math.min(bytesMax, Math.max(1, wanted));
-      // The smallest key after `after`. It is a copy, because the request's frame may be reused during the disk read.
+      // Compute the smallest key after `after`. Use a new buffer, because the request's buffer may be reused during the disk read.
       const from = new Uint8Array(after.length === 0 ? 0 : after.length + 1);
       from.set(after);
       const value = await reads.run(() => read(node as NodeId, partition as PartitionId, from, limit));

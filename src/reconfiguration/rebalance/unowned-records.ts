@@ -29,7 +29,7 @@ export interface UnownedRecordsDependencies {
 
 type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;
 
-/** Partitions are cleared concurrently, because each one waits for the disk. */
+/** The number of partitions to clear concurrently. Clearing a partition mostly waits for the disk. */
 const concurrency = 16;
 
 export class UnownedRecords {
@@ -86,7 +86,7 @@ export class UnownedRecords {
     await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
   }
 
-  /** Leaves the records of deleted buckets to `DroppedBuckets`, unless this node owns nothing in the partition. */
+  /** Deletes unowned records. Deleted buckets are left for `DroppedBuckets` to handle, unless the whole partition is cleared. */
   async #clear(partition: PartitionId, owns: Owns): Promise<void> {
     const { layout, store, trees } = this.#deps;
     const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));

@@ -31,16 +31,16 @@ import {
   runExchange,
 } from './exchange-run.ts';
 
-/** A successful exchange. Both nodes durably hold everything that either had in the shared partitions when it started. */
+/** A successful exchange. Every record that either node had in the shared partitions at the start is now durable on both. */
 export interface EndedExchange {
   readonly peer: NodeId;
   readonly replication: OwnerClass;
-  /** When the exchange started, in this store's running time. It covered every record that had arrived by then. */
+  /** The start time, measured in this store's total uptime. The exchange covered every record that had arrived by then. */
   readonly startedAtMs: number;
   /** The peer process that served the whole exchange, and its durable watermark at the end. */
   readonly process: StoreProcess;
   readonly peerMark: number;
-  /** The map version that both nodes used throughout, and that this node still uses. */
+  /** The map version that both nodes used during the exchange. It is still this node's current version. */
   readonly mapNumber: number;
   /** See `ExchangePeer.place`. */
   readonly place: PeerPlace | undefined;
@@ -109,7 +109,7 @@ interface Peer {
 /** Bounds for the interval at which the scheduler polls for a peer that is due. */
 const lookMsMin = 10;
 const lookMsMax = 500;
-/** The minimum average time between exchanges, regardless of the number of peers. */
+/** The minimum average time between exchanges. It caps the exchange rate in clusters with many peers. */
 const exchangeMsMin = 20;
 /** The retry delay after a failed exchange, as a fraction of the interval. */
 const retryPart = 0.25;
@@ -159,7 +159,7 @@ export class AntiEntropy implements BackgroundService {
     this.#tasks.every(lookMs, () => this.#look());
   }
 
-  /** Resolves once the running exchange has stopped at its next step. The store can then be closed. */
+  /** Stops scheduling exchanges, and resolves once any running exchange has been interrupted. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
     // Requested exchanges run outside the task group, so wait for them by queuing behind them.
@@ -169,7 +169,8 @@ export class AntiEntropy implements BackgroundService {
   /** Expedites the next exchange with a peer, for example because it was down and missed writes. */
   compareSoon(node: NodeId): void {
     const peer = this.#peers.find((each) => each.node === node);
-    // A random delay spreads out the exchanges and gives a head start to hint replay, which already knows the affected keys.
+    // Add a random delay to spread out the exchanges. It also lets hint replay go first, which is cheaper because the hints
+    // identify the affected keys.
     const dueMs = this.#randomlyMs(soonPart);
     if (peer !== undefined && dueMs < peer.dueMs) peer.dueMs = dueMs;
   }
@@ -184,7 +185,9 @@ export class AntiEntropy implements BackgroundService {
     return this.#compare({ peer, replication, keys, throttle: unthrottled }, noCounts());
   }
 
-  /** Returns every pair of peer and replication factor that has shared partitions. A full repair covers all of them. */
+  /**
+   * Returns each combination of peer and replication factor for which this node shares partitions. A full repair covers them all.
+   */
   pairs(): readonly {
     readonly peer: NodeId;
     readonly replication: OwnerClass;
@@ -209,7 +212,7 @@ export class AntiEntropy implements BackgroundService {
     }));
   }
 
-  /** Whether the schedule may pick this peer now. Requested exchanges ignore this. */
+  /** Whether the scheduler may pick this peer now. Explicitly requested exchanges skip this check. */
   #mayCompare(peer: NodeId): boolean {
     return this.#deps.peers.isUp(peer) && !this.#deps.storeRebuild.isCopying;
   }
@@ -233,7 +236,7 @@ export class AntiEntropy implements BackgroundService {
     const { env, layout, trees, tombstones, closing } = this.#deps;
     const beganAtMs = tombstones.exchangeStart();
     let store: ReportedStore | undefined;
-    // Reschedule the peer first. If this round throws, the other peers then get their exchanges before this one is retried.
+    // Reschedule the peer up front, so that if this round throws, the other peers get their turn before this peer is retried.
     peer.dueMs = this.#laterMs(retryPart);
     let worst: ExchangeOutcome['kind'] | undefined;
     for (const replication of layout.classNumbers) {
@@ -247,7 +250,7 @@ export class AntiEntropy implements BackgroundService {
         worst ??= 'equal';
       } else worst = outcome.kind;
       if (outcome.kind === 'failed' && outcome.why === 'other-map') {
-        // Retry soon. By then, the node that is behind will have learned of the newer map.
+        // The two nodes have different maps. Retry soon, when the node that is behind will have fetched the newer map.
         peer.dueMs = Math.min(peer.dueMs, this.#randomlyMs(soonPart));
       }
       if (outcome.kind !== 'equal' && outcome.kind !== 'looked') break;
@@ -326,7 +329,7 @@ export class AntiEntropy implements BackgroundService {
     }
   }
 
-  /** Returns a random time within the given fraction of the interval from now. */
+  /** Returns a random time between now and `part` of an interval from now. */
   #randomlyMs(part: number): number {
     const { env } = this.#deps;
     return env.clock.monotonicMs() + env.random.fraction() * part * this.#options.intervalMs;

@@ -10,7 +10,7 @@ import type { Hash64 } from '../../core/layout/token.ts';
 export class BucketTrees {
   /** The owner class of each tree. */
   readonly ownerClasses: readonly OwnerClass[];
-  /** An 8-byte digest that changes whenever a record might move to another tree. Stored trees with another digest are ignored. */
+  /** An 8-byte digest of the mapping from buckets to trees. Trees that were saved with a different digest are ignored. */
   readonly rules: Uint8Array;
   /** A snapshot of each bucket's owner class. */
   readonly #classOf: ReadonlyMap<string, OwnerClass>;

@@ -13,7 +13,7 @@ import type { ReplicaTrees } from './replica-trees.ts';
 
 export interface ExchangeCallsDependencies {
   readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
-  /** A store that is being rebuilt serves no exchanges, because copying whole partitions is cheaper. */
+  /** A store that is being rebuilt doesn't take part in exchanges, because copying whole partitions is cheaper. */
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly store: {
     readonly identity: Pick<IdentityStore, 'saveHighWater' | 'highWaterMicros' | 'storedMark'>;
@@ -21,7 +21,7 @@ export interface ExchangeCallsDependencies {
   };
   readonly history: Pick<HistoryTransfer, 'historyFor'>;
   readonly closing: Pick<EpochClosing, 'ownStore'>;
-  /** The position up to which this node's change log is on disk, or `undefined` if it keeps no log. */
+  /** Returns the last durable position in this node's change log, or `undefined` if the node has no change log. */
   readonly logPlace: () => PeerPlace | undefined;
 }
 

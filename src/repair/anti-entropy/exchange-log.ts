@@ -43,11 +43,11 @@ import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 
 export interface ExchangeLogDependencies {
   readonly store: ExchangeStore;
-  /** Running time of this node's store. */
+  /** Returns the running time of this node's store: its total uptime across restarts. */
   readonly runningMs: () => number;
   readonly identity: Pick<IdentityStore, 'storedMark'>;
   readonly layout: Pick<ClusterLayout, 'map' | 'others'>;
-  /** Receives background storage errors. The store's own listeners stop the node. */
+  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
   readonly onError: (error: unknown) => void;
 }
 
@@ -73,7 +73,7 @@ export interface ReplicasCompared {
   readonly collectableBeforeMs: number | undefined;
   /** Like `collectableBeforeMs`, but the other replicas have had time to reach the same state. */
   readonly deletableBeforeMs: number | undefined;
-  /** Before this store removes a tombstone based on these cutoffs, it must start rejecting hints that predate this watermark. */
+  /** Hints that predate this watermark must be rejected before this store uses these cutoffs to remove a tombstone. */
   readonly collectedMark: number;
 }
 
@@ -103,7 +103,7 @@ export class ExchangeLog {
   readonly #knownStoreIds: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
   readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
-  /** Counts the changes of replica placement. */
+  /** The number of times that replica placement has changed. */
   #layouts = 0;
   #advancing: Promise<void> | undefined;
 
@@ -120,7 +120,7 @@ export class ExchangeLog {
     }
   }
 
-  /** The latest running time in the log, which is a lower bound for the store's running time. */
+  /** The latest timestamp in the log. The store's running time must be at least this value. */
   get latestMs(): number {
     let latestMs = 0;
     for (const { kept } of this.#all()) {
@@ -173,7 +173,8 @@ export class ExchangeLog {
    * the store invalidates.
    */
   greeted(node: NodeId, store: HandshakeStore): string | undefined {
-    // Check a known store only against its own fence. The per-node fence relies on the wall clock and could reject a valid store.
+    // Check a known store only against its own fence, not the node's. The node's fence relies on the wall clock and could reject a
+    // valid store.
     const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
@@ -184,7 +185,7 @@ export class ExchangeLog {
     }
     const stores = this.#stores.get(node) ?? new Set();
     for (const id of [store.replicaId, store.formerReplicaId]) {
-      // The data directory still holds the hints that the store wrote under its former ID.
+      // Record the former ID too, because the data directory still holds the hints that the store wrote under that ID.
       if (id !== 0 && stores.size < storesMax) this.#stores.set(node, stores.add(storeOf(id)));
     }
     this.#isStoreOf(node, store.replicaId);
@@ -265,7 +266,7 @@ export class ExchangeLog {
       if (!otherReplicas.includes(node)) return true;
       isReplica = true;
     }
-    // A store that no member uses is gone, along with its hints. That is certain only after a handshake with every member.
+    // If no member uses the store, it is gone, along with its hints. But a member that hasn't sent a handshake yet may be using it.
     return (
       !isReplica &&
       this.#deps.layout.others.some(({ id }) => !otherReplicas.includes(id) && !this.#stores.has(id))
@@ -298,7 +299,8 @@ export class ExchangeLog {
       const mature = matureExchange(peer.kept, runningMs(), this.#graceMs);
       if (mature === undefined) continue;
       const { replicaId } = mature.process;
-      // Raise the fences before any await, so that a rolled-back store can't invalidate the exchange in between.
+      // Raise the fences before any await. Otherwise a rolled-back store could connect during the await and invalidate the
+      // exchange.
       const raised = [this.#raiseFence(replicaId, { process: mature.process, mark: mature.peerMark })];
       for (const gone of this.#storesBefore(peer.node, replicaId)) {
         raised.push(this.#raiseFence(gone, completeFence(gone)));
@@ -356,7 +358,7 @@ export class ExchangeLog {
 
   /** Returns the newest fence for any of the node's stores. */
   #fenceOf(node: NodeId): Fence | undefined {
-    // This ignores the node's earlier stores, which are fully fenced.
+    // `newestOpenFence` skips the node's earlier stores, which are permanently rejected.
     return newestOpenFence((this.#knownStoreIds.get(node) ?? []).map((id) => this.#fences.get(id)));
   }
 

@@ -48,7 +48,7 @@ type Corrupt = { readonly kind: 'damaged' };
 type Reply<Name extends CallName> = { readonly kind: 'reply'; readonly value: ReplyTo<Name> };
 type ErrorReply = { readonly kind: 'error'; readonly error: ReplicaError };
 
-/** A position in the change log that the peer keeps while it has watchers. See `TreeHashes`. */
+/** A position in the peer's change log, which exists only while clients are watching the peer. See `TreeHashes`. */
 export interface PeerPlace {
   readonly log: number;
   readonly position: number;
@@ -56,7 +56,7 @@ export interface PeerPlace {
 
 export interface ExchangeTraffic {
   calls: number;
-  /** Overestimates by a few bytes per call. */
+  /** The number of bytes sent and received. This overestimates by a few bytes per call. */
   bytesExchanged: number;
 }
 
@@ -72,7 +72,7 @@ interface ExchangePeerDependencies {
 }
 
 const callTimeoutMs = 10_000;
-/** The final flush can be slow on a busy disk. */
+/** The timeout for the final flush, which can be slow on a busy disk. */
 const endTimeoutMs = 60_000;
 /** The maximum number of attempts per call to a busy peer. After that, the exchange fails and is retried in the next round. */
 const attemptsMax = 5;
@@ -90,7 +90,7 @@ export class ExchangePeer {
     this.startMapVersion = dependencies.layout.version;
   }
 
-  /** The connected peer process, if any. If the peer restarts, it may lose data that was already compared. */
+  /** The connected peer process, if any. It matters because a peer that restarts may lose data that was already compared. */
   get process(): StoreProcess | undefined {
     const peer = this.#deps.link.peer;
     if (peer === undefined) return undefined;
@@ -98,7 +98,7 @@ export class ExchangePeer {
     return { replicaId, generation, openedAtMark };
   }
 
-  /** How much of the peer's change log was on disk when the exchange began, or `undefined` if the peer has no log. */
+  /** The last durable position in the peer's change log when the exchange began, or `undefined` if the peer has no log. */
   get place(): PeerPlace | undefined {
     return this.#place;
   }
@@ -193,7 +193,7 @@ export class ExchangePeer {
     return { replication: this.#deps.ownerClass, changing: this.#deps.scope === 'held' };
   }
 
-  /** Calls `message` for each attempt, after waiting for the throttle. `message` returns `undefined` if there's nothing to send. */
+  /** Sends a request. Each attempt waits for the throttle, then calls `message`, which returns `undefined` to send nothing. */
   async #ask<Name extends CallName>(
     name: Name,
     message: () => CallOf<Name> | undefined,

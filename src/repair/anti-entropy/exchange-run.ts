@@ -58,12 +58,12 @@ export interface ExchangeRequest {
   /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
   readonly throttle: Throttle;
-  /** Ends the exchange at its next step. */
+  /** Aborting this signal stops the exchange before its next step. */
   readonly signal: AbortSignal;
 }
 
 export interface ExchangeCounts extends ExchangeTraffic {
-  /** 0 to 1. */
+  /** The fraction of the exchange that is complete, from 0 to 1. */
   progress: number;
   partitionsCompared: number;
   keysCompared: number;
@@ -74,7 +74,7 @@ export interface ExchangeCounts extends ExchangeTraffic {
 }
 
 export type ExchangeOutcome =
-  /** All data shared at the start is in sync, and durable on the peer. Both nodes used `mapNumber` throughout. */
+  /** All data that the nodes shared at the start is in sync and durable on the peer. Both nodes used map `mapNumber` throughout. */
   | {
       readonly kind: 'equal';
       readonly storedMark: number;
@@ -147,7 +147,7 @@ class ExchangeRun {
     this.#counts = counts;
     const { env, layout, trees, peers } = dependencies;
     const { peer, ownerClass, scope = 'owned', throttle } = request;
-    // A retry may reuse `counts`, and must not report the traffic of the earlier attempt again.
+    // Reset the traffic counters, because a retry may reuse `counts` and must not report the earlier attempt's traffic again.
     const traffic = Object.assign(counts, { calls: 0, bytesExchanged: 0 });
     const link = peers.background(peer);
     this.#peer = new ExchangePeer({ env, layout, link, throttle, ownerClass, scope, traffic });
@@ -319,7 +319,7 @@ class ExchangeRun {
       }
       case 'failed':
         if (repair.why !== 'refused') return this.#end(repair);
-        // Only this record is affected: it's too large to send, or the peer may not store it. Continue with the other keys.
+        // The record is too large to send, or the peer isn't allowed to store it. Other records aren't affected, so continue.
         this.#leave(partition);
         return;
     }

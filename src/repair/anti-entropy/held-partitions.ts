@@ -23,19 +23,19 @@ export type ComparedScope = 'owned' | 'held' | 'held-by-peer';
 
 export interface HeldPartition {
   readonly id: PartitionId;
-  /** The trees that must be kept complete: one for each replication factor under which this node holds the partition. */
+  /** The indexes of the trees to maintain: one for each replication factor at which this node is a replica of the partition. */
   replicaIn: readonly number[];
   /** One tree per replication factor. */
   trees: readonly PartitionTree[];
   /** The index of this partition in the tables. */
   slot: number;
-  /** True if all records were read and every later change was applied. */
+  /** True if the trees were built from all of the partition's records, and have been updated with every change since. */
   built: boolean;
-  /** Buckets whose records, if any, are counted in the wrong tree. */
+  /** Buckets that have moved to another tree. Any records that they have in this partition are still hashed into the old one. */
   doubted: readonly string[];
-  /** True if the trees are on disk or queued for it. */
+  /** True if the trees have been saved to disk, or are queued to be saved. */
   stored: boolean;
-  /** When the partition last changed, expressed as the number of idle checks that had run by then. */
+  /** When the partition last changed, as the sequence number of the latest periodic check for idle partitions. */
   changedAt: number;
   /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
@@ -62,7 +62,7 @@ export interface HeldPartitionsDependencies {
 export interface HeldChange {
   /** The partitions that this node no longer holds. */
   readonly gone: readonly HeldPartition[];
-  /** True if the stored trees were built under different rules. */
+  /** True if the stored trees were built with a different mapping from buckets to trees. */
   readonly areRulesNew: boolean;
 }
 
@@ -77,7 +77,7 @@ export class HeldPartitions {
   #tables: readonly TreeTable[] = [];
   /** Each partition's index in the tables, or a negative number if this node doesn't hold it. */
   #slotOf: Int32Array = new Int32Array(0);
-  /** For each tree, the number of incomplete partitions. */
+  /** For each tree, the number of partitions in which that tree is incomplete. */
   #incomplete: number[] = [];
   readonly #shared = new Map<string, readonly PartitionId[]>();
 
@@ -91,7 +91,7 @@ export class HeldPartitions {
     return this.#buckets;
   }
 
-  /** In ascending order. */
+  /** All partitions that this node holds, in ascending order. */
   get all(): readonly HeldPartition[] {
     return this.#all;
   }
@@ -112,7 +112,7 @@ export class HeldPartitions {
     };
   }
 
-  /** Whether all partitions of a tree are complete. */
+  /** Whether the given tree is complete in every partition. */
   isReady(tree: number): boolean {
     return this.#incomplete[tree] === 0;
   }
@@ -146,7 +146,7 @@ export class HeldPartitions {
       const own = (scope === 'held' ? heldPartitions : ownedPartitions)(ownerClass, self);
       const theirs = (scope === 'held-by-peer' ? heldPartitions : ownedPartitions)(ownerClass, peer);
       shared = inBoth(own, theirs);
-      // Only members hold partitions, which bounds the cache.
+      // Cache only nonempty results. Only members hold partitions, so unknown peers can't grow the cache.
       if (theirs.length > 0) this.#shared.set(name, shared);
     }
     return shared;
@@ -265,7 +265,7 @@ function emptyPartition(id: PartitionId): HeldPartition {
   };
 }
 
-/** Whether the trees count every record, each in the right tree. */
+/** Whether every record in the partition is included in the correct tree. */
 export function isComplete({ built, doubted }: HeldPartition): boolean {
   return built && doubted.length === 0;
 }

@@ -33,7 +33,7 @@ export class HistoryTransfer {
     this.#deps = dependencies;
   }
 
-  /** Returns what `node` must know about the partitions that it's gaining. `shared` lists the partitions that both nodes hold. */
+  /** Returns the history to send to `node` for the partitions that it's gaining. `shared` lists the partitions that both hold. */
   historyFor(node: NodeId, ownerClass: OwnerClass, shared: readonly PartitionId[]): History {
     const { layout, store, exchanges } = this.#deps;
     const promises = needsPromises(layout.map, node) ? this.#promises(ownerClass, shared) : [];
@@ -55,7 +55,7 @@ export class HistoryTransfer {
   async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
     const { layout, store, exchanges, acceptor } = this.#deps;
     const { tombstones, identity } = store;
-    // If this store has no watermark yet, no peer knows the store, so every existing hint is older than the store.
+    // Use at least 1. A store without a watermark isn't known to any peer yet, so every existing hint predates the store.
     const mark = Math.max(1, identity.storedMark);
     await Promise.all([
       exchanges.takeFences(
@@ -63,8 +63,9 @@ export class HistoryTransfer {
       ),
       ...collected
         .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
-        // Skip partitions whose collected deletions this node already knows about, so that their watermark doesn't rise. Hints that
-        // were stored after the existing watermark contain only writes that are newer than those deletions.
+        // Skip a partition if the peer reports no collected deletions newer than those recorded here. Raising its watermark would
+        // be unnecessary, because hints stored after the existing watermark contain only writes that are newer than those
+        // deletions.
         .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);

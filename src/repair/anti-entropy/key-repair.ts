@@ -15,7 +15,7 @@ import type { ExchangeFailure, ExchangePeer } from './exchange-peer.ts';
 
 /** The local replica. Its methods throw or reject with EngineError. */
 export interface RepairedRecords {
-  /** Reads from disk, bypassing memory. Returns the record even if clients read it as absent. */
+  /** Reads a record from disk, bypassing the cache. Returns the record even if client reads report the key as absent. */
   readStored(recordKey: Uint8Array): StoredRead;
   merge(
     recordKey: Uint8Array,
@@ -24,7 +24,7 @@ export interface RepairedRecords {
   ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'damaged' }>;
 }
 
-/** The result for a key whose listings differed. */
+/** The result of repairing a key that differed between the two nodes' listings. */
 export type KeyRepair =
   /** The records are equal, or one side has collected a tombstone that the other will collect soon. */
   | { readonly kind: 'equal' }
@@ -72,7 +72,7 @@ export async function repairKey(
   const before = records.readStored(recordKey);
   if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };
   if (isSame(before, theirs)) return { kind: 'equal' };
-  // Don't restore a collected tombstone from a replica that just hasn't collected it yet.
+  // If one replica has collected a tombstone and the other hasn't yet, don't copy the tombstone back.
   if (theirs.kind === 'absent' && before.kind === 'found' && tombstones.isAged(recordKey, before.record))
     return { kind: 'equal' };
   if (before.kind === 'absent' && theirs.kind === 'found' && tombstones.isAged(recordKey, theirs.record))
@@ -108,7 +108,7 @@ export async function transferKey(
 ): Promise<KeyRepair> {
   const own = records.readStored(recordKey);
   if (own.kind !== 'found') return { kind: 'equal' };
-  // The new replicas have every committed linearizable write, because the joint phase commits nothing without them.
+  // The new replicas have every committed linearizable write, because writes in the joint phase also need a quorum of them.
   if (isLinearizableRecord(own.record)) return { kind: 'equal' };
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;

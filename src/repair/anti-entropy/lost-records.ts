@@ -30,7 +30,7 @@ const keysMax = 1_000;
 export class LostRecords<Place extends LostPlace> {
   readonly #deps: LostRecordsDependencies<Place>;
   readonly #graceMs: number;
-  /** When each key was first found lost, and how far tombstone collection could have progressed by then. */
+  /** For each lost key, when it was first reported, and an upper bound on the tombstones that had been collected by then. */
   readonly #found = new Map<string, { readonly atMs: number; readonly collected: Collected }>();
 
   constructor(dependencies: LostRecordsDependencies<Place>, graceMs: number) {

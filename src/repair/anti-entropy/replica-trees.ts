@@ -48,15 +48,15 @@ export interface ReplicaTreesDependencies
   readonly store: TreeStore;
   /** Whether a record is an aged tombstone, which listings must omit. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
-  /** Called when a rebuilt tree differs from the maintained one, which indicates disk corruption or a bug. */
+  /** Called when a tree rebuilt from disk differs from the one in memory, which indicates disk corruption or a bug. */
   readonly onRepaired: (partition: PartitionId) => void;
-  /** Receives background storage errors. The store's own listeners stop the node. */
+  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
   readonly onError: (error: unknown) => void;
 }
 
 export interface ReplicaTreesOptions {
   readonly partitions: number;
-  /** The approximate interval at which each partition is reread. */
+  /** The approximate interval at which each partition is reread from disk to verify its trees. */
   readonly rebuildEveryMs: number;
   /** How often to save the trees of idle partitions. A partition is idle after one such interval without a write. */
   readonly storeEveryMs?: number;
@@ -144,7 +144,7 @@ export class ReplicaTrees implements BackgroundService {
       this.#looks++;
       // Fault injection. This is safe because any partition may be reread at any time.
       if (env.rarePath('tree-read-needlessly')) this.#rebuildNext();
-      // Fault injection. This is safe because recent writes are queued before the trees, and unsynced writes are flushed first.
+      // Fault injection. Saving early is safe: pending writes reach the disk before the trees, and unsynced writes are flushed.
       const early = env.rarePath('tree-stored-early');
       this.#storing ??= storeQuiet(this.#deps, this.#held, this.#looks - (early ? 0 : 2))
         .catch(onError)
@@ -187,7 +187,7 @@ export class ReplicaTrees implements BackgroundService {
     try {
       await storeQuiet(this.#deps, this.#held, this.#looks, Number.POSITIVE_INFINITY);
     } catch (error) {
-      // The next startup rebuilds the unsaved trees.
+      // It's enough to report the error, because any trees that weren't saved are rebuilt at the next startup.
       this.#deps.onError(error);
     }
   }
@@ -211,7 +211,7 @@ export class ReplicaTrees implements BackgroundService {
     held.changedAt = this.#looks;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
-    // The old record is in the wrong tree, and `hasRecordsOf` may not find it once it has changed, so force a rebuild.
+    // The old record was hashed into the wrong tree. After this write, `hasRecordsOf` may not detect that, so force a rebuild.
     if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
       held.built = false;
     // An unbuilt partition has no trees to update until its rebuild starts.
@@ -233,7 +233,7 @@ export class ReplicaTrees implements BackgroundService {
       table.toggle(held.slot, leaf, element);
       rebuild?.trees[tree]?.toggle(leaf, element);
     }
-    // The trees may still include the record's hash from before it was corrupted.
+    // Rebuild the trees, because they may still include the hash that the record had before it became corrupt.
     if (before === 'damaged') this.#enqueue(held.id);
   }
 
@@ -267,12 +267,12 @@ export class ReplicaTrees implements BackgroundService {
     return this.#held.of(partition)?.rebuild !== undefined;
   }
 
-  /** Schedules a rebuild after a corrupt record is found, so that the trees drop the hash of the record's intact contents. */
+  /** Schedules a rebuild after a corrupt record is found, because the trees still include the record's original hash. */
   damaged(recordKey: Uint8Array): void {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
     const { damaged: corrupt = new Set() } = held;
-    // Skip records that the last rebuild already found corrupt. If it found too many to track, wait for the periodic rebuild.
+    // Skip records that the last rebuild already found corrupt. If there were too many to track, leave it to the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
@@ -334,7 +334,7 @@ export class ReplicaTrees implements BackgroundService {
     return { entries, more: false };
   }
 
-  /** Whether the record is in the owner class. Uses the current buckets, because the map may change during a listing. */
+  /** Whether the record belongs to the owner class. Looks up the bucket each time, because the map may change during a listing. */
   #isOf(ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
     const { buckets } = this.#held;
     const tree = buckets.ofRecord(recordKey);
@@ -422,7 +422,7 @@ export class ReplicaTrees implements BackgroundService {
     this.#deps.onRepaired(held.id);
   }
 
-  /** Whether the rebuild can be skipped, because the partition has no records in the buckets that changed trees (`doubted`). */
+  /** Whether the rebuild can be skipped, because the partition has no records in the buckets that moved to another tree. */
   async #canSkipRebuild(held: HeldPartition): Promise<boolean> {
     const { doubted } = held;
     if (!held.built || doubted.length === 0) return false;
@@ -443,7 +443,7 @@ export class ReplicaTrees implements BackgroundService {
     if (held !== undefined) this.#enqueue(held.id);
   }
 
-  /** Removes the stored trees. The removal is queued first, so no later write can reach the disk ahead of it. */
+  /** Removes the saved trees from disk. The removal is queued immediately, so it reaches the disk before any later write. */
   #forget(held: HeldPartition): void {
     held.stored = false;
     this.#deps.store.remove(held.id).catch(this.#deps.onError);

@@ -5,11 +5,11 @@ import type { Env } from '../../env/env.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import { type HeldPartition, type HeldPartitions, isComplete } from './held-partitions.ts';
 
-/** The maximum number of partitions saved per idle check, which amounts to 512 KiB. */
+/** The maximum number of partitions whose trees are saved in one pass. Together, these trees take 512 KiB. */
 const storedAtOnce = 1_024;
 const storedPerTick = 32;
 
-/** Saves the trees of partitions that haven't changed since the idle check numbered `before`. Rejects with EngineError. */
+/** Saves the trees of partitions that haven't changed since periodic check number `before`. Rejects with EngineError. */
 export async function storeQuiet(
   { env, store }: { readonly env: Pick<Env, 'timers'>; readonly store: TreeStore },
   partitions: HeldPartitions,
@@ -36,7 +36,7 @@ export async function storeQuiet(
   await Promise.all(stored);
 }
 
-/** Whether the trees are complete, unsaved, and unchanged since the given idle check. */
+/** Whether the partition's trees are complete, not yet saved, and unchanged since periodic check number `look`. */
 function isQuiet(held: HeldPartition, look: number): boolean {
   return isComplete(held) && !held.stored && held.changedAt <= look && held.emptying === undefined;
 }

@@ -10,6 +10,6 @@ export interface TreeProgress {
   /** Partitions and records read since startup. */
   readonly rebuilt: number;
   readonly keysRead: number;
-  /** Partitions whose rebuilt trees differed from the maintained ones. */
+  /** The number of partitions whose trees, when rebuilt from disk, differed from the ones in memory. */
   readonly repaired: number;
 }

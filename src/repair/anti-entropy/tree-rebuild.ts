@@ -76,7 +76,7 @@ export class TreeRebuild {
   async run(isStopped: () => boolean): Promise<boolean> {
     const { records, throttle } = this.#deps;
     const entries = records.entries(this.partition)[Symbol.asyncIterator]();
-    // The first `next` call takes the snapshot, which may or may not include the pending writes. Capture them in the same tick.
+    // The first `next` call takes the snapshot. Pending writes may be missing from it, so collect them in the same tick.
     let next = entries.next();
     const unstored = this.#addUnstored();
     let sliceKeys = 0;

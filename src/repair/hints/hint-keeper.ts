@@ -18,7 +18,7 @@ import type { ReplyBody } from '../../peer-link/peer-calls.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
-/** The reason that a hint was dropped. Anti-entropy then has to repair the hint's target. */
+/** The reason that a hint was dropped. Anti-entropy must then deliver the write to the hint's target. */
 export type DroppedHint =
   /** The hint store has reached its size limit. */
   | 'full'

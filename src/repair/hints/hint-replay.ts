@@ -30,7 +30,7 @@ import type { DroppedHint, HintTargets } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
 import { RejectingTargets } from './rejecting-targets.ts';
 
-/** A replica, local or remote, that hints are merged into. It rejects the merge unless its cluster map version is `placedBy`. */
+/** A local or remote replica that receives hints. It rejects a hint unless its own cluster map version equals `placedBy`. */
 export interface HintReceiver {
   merge(
     recordKey: Uint8Array,
@@ -75,11 +75,11 @@ export interface HintReplayOptions {
   readonly bytesPerSecond: number;
   /** The maximum number of in-flight hints per target. */
   readonly inFlightMax: number;
-  /** The maximum total size of those hints. A single larger hint is sent alone. */
+  /** The maximum total size of in-flight hints per target. A hint that exceeds this size is sent on its own. */
   readonly bytesInFlightMax: number;
   /** The age at which hints are dropped. */
   readonly ageMsMax: number;
-  /** How long after a cluster map change a write that started under the old map may still store a hint. */
+  /** How long writes that started under the old cluster map can keep creating hints after the map changes. */
   readonly writesEndMs: number;
 }
 
@@ -87,7 +87,7 @@ export interface HintReplayOptions {
 const timeoutMs = 5_000;
 /** The number of entries read from the age index at once. */
 const pageSize = 128;
-/** The number of expiry sweeps per `ageMsMax`. */
+/** The number of sweeps for expired hints in each period of `ageMsMax`. */
 const sweepsPerLife = 20;
 const sweepMsMin = 1_000;
 const sweepMsMax = 60_000;
@@ -114,9 +114,9 @@ export class HintReplay implements BackgroundService {
   readonly #rates = new Map<NodeId, TokenBucket>();
   readonly #rejecting: RejectingTargets;
   readonly #strays: MisplacedHints;
-  /** For each target, where the last sweep ended in the age index. The hints that remain before this position never expire. */
+  /** For each target, the position in the age index where the last sweep ended. Any hints left before it are exempt from expiry. */
   readonly #swept = new Map<NodeId, HintOrder>();
-  /** For each target, how many dropped hints for acknowledged writes have yet to be logged. */
+  /** For each target, the number of dropped hints that haven't been logged yet. Counts only hints for acknowledged writes. */
   readonly #countedDropped = new Map<NodeId, number>();
   readonly #tasks: TaskGroup;
   #confirmed = 0;
@@ -163,7 +163,7 @@ export class HintReplay implements BackgroundService {
     }
   }
 
-  /** Replays all of the target's hints if `isUp`, and otherwise only those whose keys have moved to other nodes. */
+  /** Replays the target's hints. If the target is down, replays only the hints whose keys have moved to other nodes. */
   async #replay(target: NodeId, isUp: boolean): Promise<void> {
     const run: Run = {
       inFlight: 0,
@@ -237,14 +237,14 @@ export class HintReplay implements BackgroundService {
     const nowMs = env.clock.monotonicMs();
     const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
     this.#rates.set(target, rate);
-    // Unlike with `RateLimiter`, a hint waits only for the hints before it, so that a large one isn't delayed by its own size.
+    // A hint waits only until the hints before it are paid for. Unlike in `RateLimiter`, its own size doesn't add to its delay.
     const waitMs = rate.waitMs(nowMs);
     rate.charge(bytes, nowMs);
     if (waitMs > 0) await sleep(env.timers, waitMs, this.#tasks.signal);
     await throttle.take(1, bytes);
   }
 
-  /** Rereads a hint and sends it. During the wait, the key may have moved, or its bucket may have been deleted and recreated. */
+  /** Rereads a hint and sends it. While the hint was throttled, its key may have moved or its bucket may have been recreated. */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
     const replicas = this.#receiversOf(recordKey);
@@ -277,7 +277,8 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
-    // If the map lists one of the hint's writes as settled, the hint was already sent, and this store has since been rolled back.
+    // Don't trust `hint.unsent` if the map lists one of the hint's writes as settled. In that case, the hint was already sent, and
+    // the flag is set only because this store was rolled back.
     const isUnsent =
       hint.unsent &&
       !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
@@ -346,7 +347,7 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     switch (delivery) {
       case 'unreachable':
-        // Misplaced hints go to different replicas, so one unreachable replica shouldn't end the run.
+        // Don't end the run for a misplaced hint. Other misplaced hints may go to replicas that are still reachable.
         if (isOwn) run.ended = true;
         else this.#strays.leave(target);
         return;
@@ -354,7 +355,7 @@ export class HintReplay implements BackgroundService {
         // Keep the hint, and continue with the later ones.
         run.refused++;
         if (!isOwn) this.#strays.leave(target);
-        // The target rejects the hint until the key is repaired. Request the repair, because a read might never trigger it.
+        // The target will reject the hint until the key is repaired. Request the repair now, because the key might never be read.
         const bucket = layout.bucketOf(recordKey);
         if (bucket !== undefined) coordinator.repairLater(bucket, recordKey);
         return;
@@ -365,9 +366,10 @@ export class HintReplay implements BackgroundService {
       case 'confirmed':
         this.#confirmed++;
         run.confirmed++;
-        // Fault injection. This is safe because a power loss before the removal is durable also causes a second delivery.
+        // Fault injection. Delivering a hint twice is safe, and also happens if the power fails before the hint's removal is
+        // durable.
         if (env.rarePath('hint-delivered-twice')) return;
-        // The removal fails if a newer write was merged into the hint. The next run sends it again.
+        // The hint isn't removed if a newer write was merged into it. In that case, the next run sends the hint again.
         if (await hints.remove(target, recordKey, record)) run.count++;
         else if (!isOwn) this.#strays.leave(target);
     }
@@ -396,7 +398,7 @@ export class HintReplay implements BackgroundService {
     else this.#swept.set(target, passed);
   }
 
-  /** Returns false if the hint is already gone, or if it stays because a write was merged into it. */
+  /** Drops a hint. Returns false if the hint is already gone, or must be kept because a newer write was merged into it. */
   async #drop(target: NodeId, { recordKey, record, counted }: Hint, why: DroppedHint): Promise<boolean> {
     const removed = await this.#deps.hints.remove(target, recordKey, record);
     if (!removed) return false;

@@ -21,17 +21,19 @@ export interface HintTransferDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange'>;
 }
 
-/** How long the change waits for rejected hints. The usual cause is a corrupt record, which is repaired within seconds. */
+/**
+ * How long a membership change waits for hints that keep being rejected. The usual cause, a corrupt record, is fixed in seconds.
+ */
 const rejectedMsMax = 60_000;
 const pageSize = 128;
 
 export class HintTransfer {
   readonly #deps: HintTransferDependencies;
-  /** For each target, the position in the age index up to which no hint blocks the change. */
+  /** For each target, how far the age index has been scanned without finding a hint that blocks the change. */
   readonly #passed = new Map<NodeId, HintOrder>();
-  /** For each target, the timestamp of the oldest hint that has started counting toward a write's quorum since the last check. */
+  /** For each target, the timestamp of the oldest hint that was newly counted toward a write quorum since the last check. */
   readonly #counted = new Map<NodeId, number>();
-  /** When the wait began under the current map. */
+  /** When the change started waiting for hints under the current map. */
   #sinceMicros: number | undefined;
   readonly #givenUp = new Set<NodeId>();
 
@@ -90,7 +92,7 @@ export class HintTransfer {
     return owners !== undefined && blocksChange(layout.map, layout.self.id, owners);
   }
 
-  /** Rewinds the scan to recheck skipped hints that have since counted toward an acknowledged write. */
+  /** Rewinds the scan, because hints that it skipped may have been counted toward an acknowledged write since then. */
   #goBack(target: NodeId): void {
     const keptAtMicros = this.#counted.get(target);
     this.#counted.delete(target);

@@ -34,9 +34,9 @@ export interface HintedWriterDependencies {
 }
 
 export interface HintedWriterOptions {
-  /** The same record size limit as on a replica. A hint that is too large to send would block later hints. */
+  /** The record size limit, which is the same as on a replica. A hint that is too large to send would block later hints. */
   readonly recordBytesMax: number;
-  /** The same limit on CRDT members as on a replica. */
+  /** The maximum number of members in a CRDT, which is the same as on a replica. */
   readonly membersMax: number;
 }
 
@@ -92,8 +92,8 @@ export class HintedWriter {
         },
         nowMicros: env.clock.wallMicros(),
         tick: (after) => clock.tick(after),
-        // Only a replica knows which writes the compacted epochs in the context cover, and no replica is up. The new version must
-        // therefore list those epochs itself in order to supersede their writes.
+        // The context may contain compacted epochs. Only a replica knows which writes they cover, and no replica is up. To
+        // supersede those writes, the new version must list the compacted epochs explicitly.
         needsClosed: true,
         membersMax: this.#options.membersMax,
       });

@@ -30,7 +30,7 @@ export class MisplacedHints {
   /** The time by which all writes that started under an earlier map have ended. */
   #settledMs = Number.NEGATIVE_INFINITY;
 
-  /** `writesEndMs` is how long after a map change an earlier write may still store a hint. */
+  /** `writesEndMs` is how long writes that started under the old map can keep creating hints after the map changes. */
   constructor(dependencies: MisplacedHintsDependencies, writesEndMs: number) {
     this.#deps = dependencies;
     this.#writesEndMs = writesEndMs;

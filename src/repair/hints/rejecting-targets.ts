@@ -32,7 +32,7 @@ export class RejectingTargets {
   /** When each target started rejecting all hints, and whether it was up during the last replay. */
   readonly #rejected = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
 
-  /** The first pause is twice `intervalMs`. */
+  /** The backoff for a target starts at twice `intervalMs`. */
   constructor(dependencies: RejectingTargetsDependencies, intervalMs: number) {
     this.#deps = dependencies;
     this.#firstPauseMs = 2 * intervalMs;
@@ -49,11 +49,11 @@ export class RejectingTargets {
     return rejected === undefined ? 0 : this.#deps.env.clock.monotonicMs() - rejected.sinceMs;
   }
 
-  /** Resets the targets that are down or have no hints left. Call this periodically. */
+  /** Clears the backoff state of targets that are down or have no hints left. Call this periodically. */
   forgetAbsent(): void {
     const { hints, peers } = this.#deps;
     for (const target of this.#pauses.keys()) {
-      // A target that comes back may have been repaired, and may have missed more writes.
+      // Reset the backoff. By the time the target comes back, it may have been repaired, and may need new hints.
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
@@ -69,7 +69,7 @@ export class RejectingTargets {
     } else if (rejected > 0) {
       const nowMs = this.#deps.env.clock.monotonicMs();
       this.#rejected.set(target, { sinceMs: this.#rejected.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
-      // No jitter: the replay interval already spreads the attempts of different nodes.
+      // Don't add jitter. Nodes already retry at different times, because their replay timers aren't synchronized.
       const random = { ...this.#deps.env.random, fraction: () => 1 };
       const backoff =
         this.#pauses.get(target)?.backoff ??

@@ -1,5 +1,5 @@
 /**
- * Finds the newest epoch such that no hint holds a write that this store made in that epoch or an earlier one. See
+ * Finds this store's settled epoch: the newest epoch up to which none of the store's own writes is still waiting in a hint. See
  * core/cluster-map/settled-stores.ts.
  */
 

@@ -31,8 +31,8 @@ export interface CollectionServices<Place> {
   /** `place` throws MalformedError for a key of an unknown bucket. */
   readonly records: { place(recordKey: Uint8Array): Place };
   /**
-   * Asks a linearizable key's leader to collect the key's tombstone if possible, or to delete its value if that has expired.
-   * Rejects with EngineError.
+   * Asks the leader of a linearizable key to collect the key's tombstone if possible, or to delete the key if its value has
+   * expired. Rejects with EngineError.
    */
   readonly collectLinearizable: (place: Place, isForgettable: boolean) => Promise<void>;
 }
@@ -56,9 +56,9 @@ export interface CollectionCounters {
   /** The size of the index at the last scan. */
   indexed: number;
   collectable: number;
-  /** Running time since the oldest tombstone arrived, in milliseconds. */
+  /** How long this store has held its oldest tombstone, in milliseconds. Downtime doesn't count. */
   oldestMs: number;
-  /** The number of tombstones that have waited twice the grace period for an exchange with some replica. */
+  /** The number of tombstones that, after two grace periods, are still waiting for an exchange with at least one replica. */
   overdue: number;
 }
 
@@ -94,7 +94,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
 
   start(): void {
     this.#tasks.every(this.#passMs, () => this.pass());
-    // Running time advances only if it's read regularly.
+    // The store's uptime counter falls behind unless it's read regularly.
     this.#tasks.every(lookMs, this.#deps.runningMs);
   }
 
@@ -158,12 +158,12 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     }
   }
 
-  /** The final check and the removal run with no await in between, so the record can't change. */
+  /** Removes a tombstone. There is no await between the final check and the removal, so the record can't change in between. */
   async #delete(place: Place): Promise<void> {
     const { replica, index } = this.#deps;
     const collected = this.#collectedBy(place);
     if (collected === undefined || this.#tasks.signal.aborted) return;
-    // Persist the progress first, so that hints that could undo this deletion are rejected even after a crash.
+    // Persist the collection watermark first, so that hints that could undo this deletion are rejected even after a crash.
     await index.raiseCollected(place.partition, collected);
     const now = this.#collectedBy(place);
     if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return;

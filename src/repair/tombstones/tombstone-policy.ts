@@ -43,9 +43,9 @@ export interface TombstonePolicyDependencies {
   readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;
   readonly replica: { isPending(recordKey: Uint8Array): boolean };
   readonly clock: Pick<HybridClock, 'now'>;
-  /** Running time of this node's store. */
+  /** Returns the running time of this node's store: its total uptime across restarts. */
   readonly runningMs: () => number;
-  /** Receives background storage errors. The store's own listeners stop the node. */
+  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
   readonly onError: (error: unknown) => void;
 }
 
@@ -60,7 +60,7 @@ export interface HintedPlace extends CheckedPlace {
 }
 
 export type TombstoneState =
-  /** A version of the record never expires, so there is nothing to collect. */
+  /** At least one of the record's versions never expires, so there is nothing to collect. */
   | { readonly kind: 'alive' }
   /**
    * The record can't be collected yet. `overdue` is true if this node has held the record for twice the grace period under the
@@ -87,10 +87,10 @@ export class TombstonePolicy {
   /** The size at which `#arriving` is pruned next. */
   #checkAt = arrivingMin;
   readonly #otherReplicas = new WeakMap<readonly NodeId[], readonly NodeId[]>();
-  /** The running time of the last change in replica placement. */
+  /** When replica placement last changed, in running time (store uptime). */
   #ownersSinceMs = 0;
   #bucketNames: ReadonlySet<string>;
-  /** The running time at which each bucket was created, for buckets created since startup. */
+  /** When each bucket was created, in running time (store uptime). Includes only buckets created since startup. */
   readonly #bucketSinceMs = new Map<string, number>();
 
   constructor(dependencies: TombstonePolicyDependencies, graceMs: number) {
@@ -104,7 +104,8 @@ export class TombstonePolicy {
     const { layout, exchanges, runningMs } = this.#deps;
     const { buckets } = layout;
     const nowMs = runningMs();
-    // Only a placement change resets the exchanges. Otherwise a cluster that adds a bucket daily would never collect a tombstone.
+    // Discard past exchanges only if placement changed. Otherwise a cluster that adds a bucket daily would never collect
+    // tombstones.
     if (!hasSameOwners(map, before)) {
       exchanges.ownersChanged();
       this.#ownersSinceMs = nowMs;
@@ -124,7 +125,7 @@ export class TombstonePolicy {
   ): void {
     const { index, onError } = this.#deps;
     if (after === undefined) {
-      // Removing the entry first is safe, because a record without an entry counts as just arrived.
+      // It's safe to remove the index entry before the record changes, because a tombstone without an entry is treated as new.
       index.remove(partition, recordKey).catch(onError);
       return;
     }
@@ -179,9 +180,7 @@ export class TombstonePolicy {
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
   }
 
-  /**
-   * Returns a lower bound for how long this store has held an expiring key's newest record, in running time. Throws EngineError.
-   */
+  /** Returns a lower bound on how long this store has held an expiring record, excluding downtime. Throws EngineError. */
   ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
     const { index, runningMs } = this.#deps;
     const arrivedAtMs =
@@ -201,7 +200,7 @@ export class TombstonePolicy {
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
-      // Round up by a fraction of the grace period, so that most deletions don't have to persist a new value.
+      // Round the time of death up by a fraction of the grace period, so that most deletions don't have to persist a new maximum.
       const diedMicros = Math.ceil(death.deadSinceMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
       return { kind: 'deletable', collected: { mark: times.collectedMark, diedMicros } };
     }
@@ -255,7 +254,8 @@ export class TombstonePolicy {
     const atMs = runningMs();
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
-    // If two writes are pending, keep the earlier time. Otherwise an exchange could claim to cover a write that isn't on disk yet.
+    // If the key has two pending writes, keep the earlier time. Otherwise an exchange could appear to cover a write that isn't on
+    // disk yet.
     const arriving = this.#arriving.get(name);
     if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
     else arriving.lastMs = atMs;
