@@ -7,7 +7,7 @@ import { KindredError } from './error.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
 
-/** The key's field that holds the counter. */
+/** The field in which a key stores the counter. */
 export interface CounterField {
   update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
   /** Returns the field's value after an update. */

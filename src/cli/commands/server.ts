@@ -208,7 +208,7 @@ function logEnding(log: Logger, end: Ending): number {
 }
 
 /**
- * Drains and closes the node, and returns the exit code. That is `code`, except that a failed shutdown turns 0 into an error code.
+ * Drains and closes the node. Returns `code`, unless `code` is 0 and the shutdown fails, in which case it returns an error code.
  */
 async function stopNode(node: NodeType, code: number, log: Logger, deadlineMs: number): Promise<number> {
   const tooLong = setTimeout(() => {
