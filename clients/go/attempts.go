@@ -14,7 +14,7 @@ const (
 	backoffMax  = time.Second
 )
 
-// An operation describes a call to the retry loop.
+// An operation holds what the retry loop needs to know about a call.
 type operation struct {
 	name  string
 	write bool
@@ -30,18 +30,17 @@ type attempts struct {
 	count int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
-	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is definitely
-	// rejected.
+	// unknown is true if any attempt may have been applied. It stays true even if a later attempt is rejected.
 	unknown bool
 	// wait is the minimum delay before the next attempt. It is set when batch items fail.
 	wait time.Duration
-	// misconfigured describes a setup error that makes an endpoint unreachable. If other endpoints are simply down, the
-	// client reports this error instead of theirs.
+	// misconfigured describes a configuration error that made an endpoint unreachable. The client reports this error in
+	// preference to errors from endpoints that are merely down.
 	misconfigured string
 }
 
-// failed records the failure of the last attempt and returns the error to report if there is no retry. ended is non-nil
-// if the operation must stop because its context is done or the client is closed.
+// failed records the failure of the last attempt. It returns the error to report if the operation is not retried. The
+// ended argument is non-nil if the operation must stop because its context is done or the client is closed.
 func (a *attempts) failed(f failure, ended error) *Error {
 	e := &Error{
 		Op:          a.op.name,
@@ -104,8 +103,9 @@ func backoff(count int) time.Duration {
 	return rand.N(ceiling)
 }
 
-// raceBackoff returns a random delay to wait after the given number of lost races. Writers race when their
-// read-modify-write cycles overlap, so the ceiling starts at cycle, the duration of one read and write.
+// raceBackoff returns a random delay to wait after the given number of lost races. The cycle argument is the duration
+// of one read-modify-write cycle. Writers race when their cycles overlap, so the upper bound of the delay starts at
+// that duration.
 func raceBackoff(races int, cycle time.Duration) time.Duration {
 	ceiling := backoffMax
 	if shift := races - 1; shift < 10 {

@@ -126,8 +126,8 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	return b.items(ctx)
 }
 
-// proto encodes the mutation and returns its request ID. The encoded mutation includes the batch's options, overridden
-// by its own. That way, the write is unchanged if it is retried in a smaller batch.
+// proto encodes the mutation and returns its request ID. The encoded mutation combines the batch's options with its
+// own, which take precedence. It can therefore be resent unchanged in a smaller batch.
 func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mutation, RequestID) {
 	id := RequestID(batch.GetRequestId()).item(index)
 	own := proto.CloneOf(batch)
@@ -173,9 +173,9 @@ type batch[T any] struct {
 	invalid error
 	// ids holds the request ID of each item. It is nil for reads.
 	ids []RequestID
-	// markRetries marks items as retries, because an earlier attempt may have applied them. It is nil for reads.
+	// markRetries flags the given items as retries of writes that may already have been applied. It is nil for reads.
 	markRetries func(pending []int)
-	// call sends the pending items. The receiver returns indexes into pending.
+	// call sends the pending items. The indexes that the returned receiver yields are positions in the pending slice.
 	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[T], error)
 }
 
@@ -192,9 +192,9 @@ type itemState struct {
 // errItemsLeft ends an attempt in which every item got a response, but some failed transiently.
 var errItemsLeft = status.Error(codes.Unavailable, "some items must be retried")
 
-// items makes the call and yields the results. It retries an item only if the item failed transiently or the call broke
-// before its response arrived. Other items are never resent, because a write that was reported as rejected must not be
-// applied later.
+// items runs the batch and yields the results. It retries an item only if the item failed transiently or the call was
+// interrupted before the item's response arrived. Other items are never resent, because a write that was reported as
+// rejected must not be applied later.
 func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	return func(yield func(BatchItem[T]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -230,9 +230,9 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	}
 }
 
-// unfinished returns the error for an item that won't be retried because the call failed permanently. It prefers the
-// item's own error and falls back to the call's error. For a write, it wraps the call's error to add the item's request
-// ID and outcome.
+// unfinished returns the error to report for an item that is still pending when the call fails permanently. It uses the
+// item's own error if there is one, and the call's error otherwise. For a write, it wraps the call's error to add the
+// item's request ID and outcome.
 func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	e, ok := call.(*Error)
 	switch {

@@ -102,10 +102,10 @@ func (c *Client) Conn() grpc.ClientConnInterface {
 	return c.route(Key{}, nil).conn
 }
 
-// route picks the endpoint for the next attempt. It prefers a replica of the key if direct routing knows one. Otherwise
-// it takes the next configured endpoint, and tries to avoid the one that the previous attempt used (last). If no
-// configured endpoint is reachable, for example because those nodes have left the cluster, it picks any node that
-// direct routing has discovered.
+// route picks the endpoint for the next attempt. With direct routing, it prefers a replica of the key. Otherwise, it
+// picks the next configured endpoint, avoiding the previous attempt's endpoint (last) if possible. If no configured
+// endpoint is reachable, for example because those nodes have left the cluster, it picks any node that direct routing
+// has discovered.
 func (c *Client) route(key Key, last *endpoint) *endpoint {
 	if c.routing != nil && key.Key != "" {
 		if replica := c.routing.replica(key, last); replica != nil {
@@ -156,8 +156,8 @@ func WithAttempts(n int) Option {
 	return func(o *options) { o.attempts = n }
 }
 
-// WithUpdateAttempts sets the maximum number of writes that [Client.Update] makes when it races with other writers. By
-// default, Update keeps trying until it times out.
+// WithUpdateAttempts limits how many writes [Client.Update] attempts when it races with other writers. By default,
+// Update keeps trying until it times out.
 func WithUpdateAttempts(n int) Option {
 	return func(o *options) { o.updateAttempts = n }
 }

@@ -28,7 +28,7 @@ type sum struct {
 	ctx    context.Context
 	amount int64
 	sent   bool
-	// abandoned is the part of amount that was added by callers who have since stopped waiting.
+	// abandoned is the sum of the additions in amount whose callers have stopped waiting.
 	abandoned int64
 	result    *Future[int64]
 }
@@ -70,7 +70,7 @@ func (c *Counter) Value(ctx context.Context, opts ...ReadOption) (int64, error) 
 	return value.GetCount(), err
 }
 
-// join adds n to the last queued call, or queues a new call if the sum would overflow.
+// join adds n to the most recently queued call. If the combined amount would overflow, it queues a new call instead.
 func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	op := operation{name: "update", write: true, key: c.field.key}
 	if err := ctx.Err(); err != nil {
@@ -91,8 +91,8 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	return s, nil
 }
 
-// withdraw cancels the addition of n after the caller's context is done, and returns the result for that caller. err is
-// the error that Future.Wait returned.
+// withdraw tries to cancel the addition of n after the caller's context is done. It returns the result to give that
+// caller. The err argument is the error that Future.Wait returned.
 func (c *Counter) withdraw(s *sum, n int64, err error) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +115,8 @@ func (c *Counter) withdraw(s *sum, n int64, err error) (int64, error) {
 
 // next starts the next queued call, if there is one.
 func (c *Counter) next() {
-	// Callers that just got a result often add again. Yield so that their additions can join this call.
+	// Callers that just received a result often call Add again right away. Yield so that those additions can be
+	// included in this call.
 	runtime.Gosched()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,8 +22,8 @@ type DataTypeOption interface {
 	applyToDataType(*field)
 }
 
-// WithField selects a field of the key instead of the key's top-level value. path lists up to 8 names of 1 to 255 bytes
-// each, from outermost to innermost.
+// WithField selects a nested field instead of the key's top-level value. The path lists field names from outermost to
+// innermost. It can have up to 8 names of 1 to 255 bytes each.
 func WithField(path ...string) DataTypeOption {
 	return dataTypeOption(func(f *field) { f.path = path })
 }
@@ -328,7 +328,8 @@ func typeMismatch(r *kindredv1.GetResponse, message string) *kindredv1.ItemStatu
 		Message: message,
 		Detail: &kindredv1.ErrorDetail{
 			Reason: kindredv1.ErrorReason_ERROR_REASON_TYPE_MISMATCH,
-			// If the response is to a write, the write was rejected, because only rejected writes return a value.
+			// The response to a write includes the current value only if the write was rejected, so nothing was
+			// applied.
 			WriteOutcome: kindredv1.WriteOutcome_WRITE_OUTCOME_NOT_APPLIED,
 			SafeToRetry:  true,
 			Context:      r.GetContext(),

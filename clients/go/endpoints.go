@@ -36,8 +36,8 @@ func (e *endpoint) usable() bool {
 func (e *endpoint) state() connectivity.State {
 	state := e.conn.GetState()
 	if state == connectivity.Idle {
-		// The server closes connections that are idle or old, which leaves the channel idle. Reconnect it here, because
-		// calls prefer ready channels and would never use this one again.
+		// The server closes idle and long-lived connections, which puts the channel in the idle state. Calls prefer
+		// ready channels, so this channel would never be used again unless it is reconnected here.
 		e.conn.Connect()
 	}
 	return state
@@ -63,9 +63,9 @@ func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
 
 // next returns the endpoint with the best connection state. Ties are broken in round-robin order.
 //
-// On a retry, last is the endpoint of the previous attempt. The search then starts after that endpoint, and picks it
-// again only if all the others are down. An endpoint that is down is a last resort, because calls to it fail
-// immediately.
+// On a retry, last is the endpoint of the previous attempt. The search starts at the endpoint after last, and picks
+// last again only if all other endpoints are down. An endpoint that is down has the lowest priority, because calls to
+// it fail immediately.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {
@@ -93,8 +93,8 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 }
 
 const (
-	// retryRank is a penalty for the endpoint of the previous attempt. It makes that endpoint a worse choice than one
-	// that is connecting, but a better choice than one that is down.
+	// retryRank is the rank given to the endpoint of the previous attempt. That endpoint is a worse choice than an
+	// endpoint that is still connecting, but a better choice than an endpoint that is down.
 	retryRank = 2
 	worstRank = 4
 )

@@ -47,7 +47,8 @@ var (
 	ErrInvalidRequest error = reasonError(ReasonInvalidRequest)
 	// ErrBucketUnknown means that the bucket does not exist.
 	ErrBucketUnknown error = reasonError(ReasonBucketUnknown)
-	// ErrNotReady means that some members don't yet run the release that the request requires.
+	// ErrNotReady means that some members can't store this kind of data yet, because they are down or are running an
+	// earlier release.
 	ErrNotReady error = reasonError(ReasonNotReady)
 	// ErrResumeInvalid means that a resume token is corrupt, or belongs to another key range or cluster. Start over
 	// without a token.
@@ -81,7 +82,8 @@ func (e reasonError) Error() string { return "kindred: " + Reason(e).String() }
 type Reason int32
 
 const (
-	// ReasonUnspecified means that the reason is missing or comes from a newer server. Use the gRPC code instead.
+	// ReasonUnspecified means that the server gave no reason, or one that this client doesn't recognize. Use the gRPC
+	// code instead.
 	ReasonUnspecified       = Reason(kindredv1.ErrorReason_ERROR_REASON_UNSPECIFIED)
 	ReasonNotEnoughReplicas = Reason(kindredv1.ErrorReason_ERROR_REASON_NOT_ENOUGH_REPLICAS)
 	ReasonQuorumTimeout     = Reason(kindredv1.ErrorReason_ERROR_REASON_QUORUM_TIMEOUT)
@@ -189,8 +191,8 @@ type ErrorDetail struct {
 	Failures []ReplicaFailure
 	// TopologyEpoch is the cluster map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64
-	// Context covers the stored versions. It is set for ErrTooManySiblings, ErrConflict, ErrKeyExists and
-	// ErrTypeMismatch. For the first three, a put with this context resolves the conflict.
+	// Context is a causal context that covers the stored versions. It is set for ErrTooManySiblings, ErrConflict,
+	// ErrKeyExists and ErrTypeMismatch. Except after ErrTypeMismatch, a put with this context resolves the conflict.
 	Context CausalContext
 	// Field is the path of the rejected field, such as "key.key".
 	Field string
@@ -341,7 +343,7 @@ func (f failure) retryable(ended bool) bool {
 	if f.detail != nil {
 		reason := f.detail.GetReason()
 		if _, known := kindredv1.ErrorReason_name[int32(reason)]; !known || Reason(reason) == ReasonUnspecified {
-			// The reason is missing or newer than this client, so fall back to the code.
+			// The reason is missing or unknown to this client, so fall back to the gRPC code.
 			return f.detail.GetSafeToRetry() && f.code == codes.Unavailable
 		}
 		return f.detail.GetSafeToRetry() && Reason(reason).transient()
@@ -349,7 +351,7 @@ func (f failure) retryable(ended bool) bool {
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
 		// A node always attaches details to its errors. This error has none, so the connection broke or a proxy reset
-		// the stream. Reads are safe to retry, and so are writes because each has a request ID.
+		// the stream. Retrying is safe, because reads have no side effects and every write has a request ID.
 		return true
 	}
 	return false
@@ -404,7 +406,7 @@ func invalidArgument(op operation, field, message string) *Error {
 	return rejection(op, codes.InvalidArgument, ReasonInvalidRequest, field+": "+message, &ErrorDetail{Field: field})
 }
 
-// rejection returns the error for an operation that wrote nothing, in the same form that a node would use.
+// rejection builds the error for an operation that the client rejects. The error has the same form as one from a node.
 func rejection(op operation, code codes.Code, reason Reason, message string, detail *ErrorDetail) *Error {
 	e := notStarted(op, code, errors.New(message))
 	e.Reason, e.Detail, e.cause = reason, detail, nil

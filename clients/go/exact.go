@@ -23,12 +23,13 @@ type writer struct {
 	sequence uint64
 	// total is the sum of all confirmed additions.
 	total int64
-	// unconfirmed is true if the server's total may differ from this one, for example after a failed call. The next
+	// unconfirmed is true if the server's total may differ from the client's, for example after a failed call. The next
 	// successful call corrects the server's total.
 	unconfirmed bool
 }
 
-// subtract makes the next call undo n, the sum of additions that were applied after their callers stopped waiting.
+// subtract arranges for the next call to subtract n from the counter. It undoes additions that were applied after their
+// callers stopped waiting.
 func (r *writer) subtract(n int64) {
 	if n != 0 && fits(r.total, -n) {
 		r.total -= n
@@ -73,7 +74,8 @@ func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue
 		if !errors.Is(err, ErrWriterExpired) {
 			return nil, err
 		}
-		// A new writer can't remove the old writer's unconfirmed additions, so the caller must see the error.
+		// A new writer can't undo the expired writer's unconfirmed additions. If there are any, return the error
+		// instead of retrying.
 		unconfirmed := c.writer.unconfirmed
 		c.writer = nil
 		if isNew || unconfirmed {

@@ -19,8 +19,8 @@ func (f *Future[T]) Result() (T, error) {
 	return f.result, f.err
 }
 
-// Wait is like [Future.Result], but returns early if ctx is done. That does not cancel the operation, so an abandoned
-// write has an unknown outcome.
+// Wait is like [Future.Result], but returns early if ctx is done. Returning early does not cancel the operation, so the
+// outcome of a write is then unknown.
 func (f *Future[T]) Wait(ctx context.Context) (T, error) {
 	select {
 	case <-f.done:

@@ -47,7 +47,8 @@ type Conflict struct {
 type Absent struct {
 	Context CausalContext
 	Report  ReadReport
-	// Revision is the same as [Found.Revision], except that it is also 0 if the key was never written.
+	// Revision has the same meaning as [Found.Revision]. It is 0 if the key was never written or the bucket is not
+	// linearizable.
 	Revision uint64
 }
 

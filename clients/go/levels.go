@@ -18,8 +18,8 @@ const (
 	Two = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_TWO)
 	// Three requires three replicas.
 	Three = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_THREE)
-	// Quorum requires a majority of the replicas. A read at Quorum or above repairs stale replicas before it returns,
-	// so once it has returned a state, later reads at those levels never return an older one.
+	// Quorum requires a majority of the replicas. A read at Quorum or above repairs stale replicas before it returns.
+	// As a result, a later read at Quorum or above never returns an older state.
 	Quorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM)
 	// All requires every replica.
 	All = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ALL)
@@ -95,10 +95,10 @@ func (d Durability) String() string {
 type Handoff int32
 
 const (
-	// Strict counts only acknowledgments from the key's replicas. Quorum reads rely on this to see the write. This is
-	// the default for buckets.
+	// Strict counts only acknowledgments from the key's replicas. A quorum read is guaranteed to see a quorum write
+	// only in this mode. It is the default for buckets.
 	Strict = Handoff(kindredv1.Handoff_HANDOFF_STRICT)
-	// Sloppy counts a hint stored durably on a fallback node in place of the unavailable replica.
+	// Sloppy also counts a fallback node that has durably stored a hint for an unavailable replica.
 	Sloppy = Handoff(kindredv1.Handoff_HANDOFF_SLOPPY)
 )
 

@@ -118,7 +118,8 @@ func worthWaiting(err error, firstTry bool) bool {
 	case e.Detail != nil:
 		return unavailable || e.Code == codes.Aborted || e.Reason.transient()
 	case firstTry:
-		// If the first try reaches no node, the address or the TLS settings are probably wrong.
+		// If the first try can't reach any node, the address or the TLS settings are probably wrong, so waiting won't
+		// help.
 		return unavailable && e.Outcome == OutcomeUnknown
 	default:
 		return unavailable || e.Code == codes.Canceled || e.Code == codes.Internal || e.Code == codes.Unknown
@@ -138,7 +139,7 @@ type acquisition struct {
 // try makes one attempt to acquire the lock. It returns either the lock or a result that identifies the holder.
 func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	c, key, o := a.client, a.key, a.options
-	// A response is useless once the lock's TTL has passed.
+	// Time out the put after one TTL. If the response took any longer, the lock might already have expired.
 	ctx, cancel := context.WithTimeout(ctx, o.ttl)
 	defer cancel()
 	opts := []PutOption{WithTTL(o.ttl), WithCurrent()}
@@ -212,7 +213,7 @@ func (l *Lock) Release() error {
 
 // keepAlive renews the lock periodically until it is released or lost.
 func (l *Lock) keepAlive() {
-	// This interval leaves time for two renewals to fail before the lock expires.
+	// With this interval, two renewals in a row can fail without the lock expiring.
 	interval := l.ttl * 3 / 10
 	next := l.until.Load().Add(interval - l.ttl)
 	for {

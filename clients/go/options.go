@@ -10,8 +10,8 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A ReadOption configures one read. Settings that it omits come from the client's [WithReadOptions], and then from the
-// bucket.
+// A ReadOption configures one read. A setting that the read doesn't specify falls back to the client's
+// [WithReadOptions], and then to the bucket's default.
 type ReadOption interface {
 	ScanOption
 	applyToRead(*kindredv1.ReadOptions)
@@ -33,7 +33,8 @@ type TouchOption interface {
 }
 
 // A WriteOption configures any write, so it is also a [PutOption], [DeleteOption], [TouchOption] and [DataTypeOption].
-// Settings that it omits come from the client's [WithWriteOptions], and then from the bucket.
+// A setting that the write doesn't specify falls back to the client's [WithWriteOptions], and then to the bucket's
+// default.
 type WriteOption interface {
 	PutOption
 	DeleteOption
@@ -91,8 +92,9 @@ func WithReplicas(n int) ReadWriteOption {
 	}
 }
 
-// WithMinContext requires a read to reflect at least the versions that c covers, or fail with [ErrContextNotReached].
-// Pass the context of your last write to read it back at any consistency level. A [Session] does this automatically.
+// WithMinContext requires a read to reflect at least the versions that c covers. If that isn't possible, the read fails
+// with [ErrContextNotReached]. To read your own write at any consistency level, pass that write's context. A [Session]
+// does this automatically.
 func WithMinContext(c CausalContext) ReadOption {
 	return readOption(func(o *kindredv1.ReadOptions) { o.MinContext = c.token })
 }

@@ -122,8 +122,8 @@ func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchO
 	})
 }
 
-// A pipelined value tracks an operation that has not completed. At any time, the operation is either on exactly one
-// stream or waiting to be retried.
+// pipelined is the state of an operation that has not completed. At any time, the operation is either assigned to
+// exactly one stream or waiting to be retried.
 type pipelined struct {
 	attempts
 	request  *kindredv1.Operation
@@ -200,7 +200,7 @@ func (p *Pipeline) leave() {
 	p.outstanding.Done()
 }
 
-// send queues an operation on the stream to its next endpoint.
+// send picks an endpoint for the operation's next attempt, and queues the operation on that endpoint's stream.
 func (p *Pipeline) send(op *pipelined) {
 	op.endpoint = p.client.route(op.op.key, op.endpoint)
 	op.count++
@@ -259,7 +259,7 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 	time.AfterFunc(delay, func() { p.send(op) })
 }
 
-// sweep periodically fails expired operations, which a hung stream would otherwise hold indefinitely.
+// sweep periodically fails operations that have timed out. Otherwise, operations on a hung stream would never complete.
 func (p *Pipeline) sweep() {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()

@@ -16,8 +16,8 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Limits for one pipeline message. The server accepts up to 1,000 operations and 4 MiB, but with smaller messages,
-// responses arrive more steadily.
+// Limits for one pipeline message. The server accepts up to 1,000 operations and 4 MiB, but smaller messages give a
+// steadier flow of responses.
 const (
 	messageOperationsMax = 1000
 	messageBytesMax      = 1 << 20
@@ -35,8 +35,8 @@ type opStream struct {
 	cancel   context.CancelFunc
 	// wake signals the writer that operations were queued.
 	wake chan struct{}
-	// token is the client's access token, read just before the stream was opened. If the token was renewed at that
-	// moment, the stream may be using a newer one.
+	// token is the client's access token, read just before the stream was opened. If the token was renewed between
+	// those two steps, the stream is using a newer token than this one.
 	token string
 
 	mu     sync.Mutex
@@ -108,12 +108,13 @@ func (s *opStream) run() {
 	}
 }
 
-// take dequeues the operations for the next message. From this point on, they count as possibly sent.
+// take dequeues the operations for the next message. Once an operation is dequeued, the client assumes that it may have
+// been sent.
 func (s *opStream) take() []*kindredv1.Operation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Read the clock while holding the lock. Otherwise, an operation could be queued after the clock was read, and its
-	// timeout would be too long.
+	// Read the clock while holding the lock. Otherwise, now could be earlier than the time an operation was queued, and
+	// the timeout computed for that operation would be too long.
 	now := time.Now()
 	count, bytes := 0, 0
 	for count < len(s.queue) && count < messageOperationsMax {

@@ -75,7 +75,7 @@ type placementFetch struct {
 	err  error
 }
 
-// A placement is the table of replicas for each partition of one bucket.
+// A placement is the table that maps each partition of one bucket to its replicas.
 type placement struct {
 	epoch       uint64
 	bits        uint32
@@ -258,7 +258,7 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.client.closedError(); err != nil {
-		return nil, err // The client is closed, so new channels would leak.
+		return nil, err // The client is closed, so nothing would ever close a new channel.
 	}
 	for _, node := range response.GetNodes() {
 		e, ok := r.endpoints[node.GetAddress()]

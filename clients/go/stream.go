@@ -53,9 +53,9 @@ func follow[Message any](
 		}
 		ended := cmp.Or(c.closedError(), ctx.Err())
 		f := failureOf(err, true)
-		// A node ends a stream when the access token expires. If the stream has delivered a message, its token was
-		// valid at first, so reopen the stream with the client's current token. If the token was rejected before the
-		// first message, the failure is permanent.
+		// A node ends a stream when the stream's access token expires. If the stream has delivered a message, the token
+		// was initially valid, so reopen the stream with the client's current token. If the token was rejected before
+		// the first message, the failure is permanent.
 		f.tokenExpired = delivered && f.code == codes.Unauthenticated
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, time.Until(deadline))
@@ -68,7 +68,7 @@ func follow[Message any](
 	}
 }
 
-// tokenText encodes a resume token for callers, in the same format as the CLI.
+// tokenText encodes a resume token as text, in the same format that the CLI uses.
 func tokenText(token []byte) string {
 	return base64.RawURLEncoding.EncodeToString(token)
 }

@@ -110,7 +110,7 @@ type update struct {
 	writeOptions []WriteOption
 	expiry       PutOption
 
-	// left is the number of writes remaining.
+	// left is the number of write attempts that the update may still make.
 	left int
 	// deadline is the time after which no new read-modify-write cycle may start.
 	deadline time.Time
@@ -180,7 +180,8 @@ func (u *update) pause(ctx context.Context) bool {
 	return delay < time.Until(u.deadline) && sleep(ctx, delay)
 }
 
-// validate returns an error if the read options would make the update supersede data that it has not seen.
+// validate returns an error if the read options hide data or versions, which the update would then overwrite without
+// having seen them.
 func (u *update) validate() error {
 	o := new(kindredv1.ReadOptions)
 	for _, opt := range u.readOptions {
@@ -203,9 +204,10 @@ var readAllVersions = readOption(func(o *kindredv1.ReadOptions) {
 	o.OmitData = false
 })
 
-// mergeSiblings merges the siblings that remain after this update's write raced with other writes. If another writer
-// has already built on this update's write, that writer does the merging instead. This rule ensures that racing updates
-// don't keep merging forever, and that the last one to finish leaves a single version.
+// mergeSiblings merges the siblings that remain after this update's write raced with other writes.
+//
+// If another writer has already seen this update's write, this update stops and leaves the merge to that writer. This
+// rule ensures that racing updates don't keep merging forever, and that the last one to finish leaves a single version.
 func (u *update) mergeSiblings(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
 	updated := &UpdateResult{Context: result.Context, VersionsHeld: result.VersionsHeld}
 	if written.kind == store {
@@ -291,7 +293,8 @@ func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 	}
 }
 
-// write executes a change. If it succeeds, the versions from the last read are stale and are discarded.
+// write applies a Change to the key. If the write succeeds, it discards the versions from the last read, which are
+// stale.
 func (u *update) write(ctx context.Context, change Change) (*WriteResult, error) {
 	result, err := u.send(ctx, change)
 	if err == nil {

@@ -105,10 +105,10 @@ func (v Value) invalidUTF8() string {
 type Dot struct {
 	// Replica is the random ID of the replica's store.
 	Replica uint64
-	// Epoch identifies a sequence of counters. The replica starts a new epoch whenever it may have forgotten its
-	// earlier writes to this key, so that it never reuses a dot.
+	// Epoch distinguishes separate sequences of Counter values. The replica starts a new epoch whenever it may have
+	// lost track of its earlier writes to this key, so that it never reuses a dot.
 	Epoch uint32
-	// Counter numbers the writes for one key, replica and epoch consecutively, starting at 1.
+	// Counter is the write's sequence number for this key, replica and epoch. It starts at 1 and has no gaps.
 	Counter uint64
 }
 
@@ -255,8 +255,8 @@ func ParseRequestID(b []byte) (RequestID, error) {
 	return RequestID(b), nil
 }
 
-// item derives the ID of a batch item by XORing its index into the last four bytes of the batch's ID. The server
-// derives IDs the same way, so each item is applied once even if the batch is retried in parts.
+// item derives the ID of a batch item by XORing the item's index into the last four bytes of the batch's ID. The server
+// derives IDs the same way, so each item is applied once even if a retry resends only some of the items.
 func (id RequestID) item(index int) RequestID {
 	last := id[len(id)-4:]
 	binary.BigEndian.PutUint32(last, binary.BigEndian.Uint32(last)^uint32(index))

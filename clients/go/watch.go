@@ -65,8 +65,8 @@ type KeyChange struct {
 // [*Synced] and then reread the keys.
 type Gap struct{}
 
-// Synced is delivered once after the watch starts, and once after every gap. If a write happened before this event and
-// the watch has not delivered it, any read at [Quorum] will see that write.
+// Synced means that the watch has caught up. It is delivered once after the watch starts, and once after every gap.
+// Every write made before this event is either delivered by the watch or visible to a read at [Quorum].
 type Synced struct{}
 
 func (*KeyChange) isWatchEvent() {}

@@ -33,7 +33,7 @@ pub(crate) trait Items: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Streaming<Self::Response>, Status>> + Send;
 
-    /// Returns the item's position in the request and its result, which is `None` if the response has none.
+    /// Returns the item's position in the request and its result. The result is `None` if the response is empty.
     fn result(
         response: Self::Response,
         endpoint: &str,
@@ -199,7 +199,8 @@ pub(crate) async fn execute<I: Items>(
             item.unknown |= error.outcome() == Some(Outcome::Unknown);
             true
         });
-        // Honor the longest retry delay. Include the call's own error, because an empty batch has no item errors.
+        // Wait for the longest retry delay that any error requests. Consider the call's own error too, because an empty
+        // batch has no item errors.
         let slowest = pending
             .iter()
             .filter_map(|item| item.failed.as_ref())

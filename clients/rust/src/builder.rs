@@ -76,7 +76,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Limits how many times an [update](Client::update) starts over or resolves concurrent writes. By default, an
+    /// Limits how many times an [update](Client::update) retries its write or tries to merge siblings. By default, an
     /// update keeps trying until it reaches the [timeout](Self::timeout).
     pub fn update_attempts(mut self, attempts: u32) -> Self {
         self.update_attempts = attempts.max(1);
@@ -216,7 +216,7 @@ fn target(
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
             .keep_alive_while_idle(true)
-            // Leave room for the responses of a full pipeline.
+            // Make the flow control window large enough for the responses to a full pipeline.
             .initial_stream_window_size(1024 * 1024)
             .initial_connection_window_size(4 * 1024 * 1024),
     )

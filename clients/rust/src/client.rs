@@ -403,7 +403,7 @@ impl Client {
         .await
     }
 
-    /// Returns a connected replica of the key, or `None` if direct routing is off or has no such replica.
+    /// Returns a connected replica of the key, or `None` if direct routing is off or no replica is connected.
     pub(crate) async fn replica_for(
         &self,
         key: &proto::Key,
@@ -413,7 +413,7 @@ impl Client {
         router.replica_for(self, budget, key).await
     }
 
-    /// Passes the map version in a response to the router.
+    /// Tells the router which cluster map version a response reported.
     pub(crate) fn learn_from(&self, key: &proto::Key, response: &impl request::KeyResult) {
         self.learn_epoch(key, response.topology_epoch());
     }

@@ -24,8 +24,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 const RECONNECT_MIN: Duration = Duration::from_millis(25);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// If a connection stays up this long, it is considered healthy, and the client reconnects without backoff when it
-/// closes.
+/// A connection that stays up this long is considered healthy. When a healthy connection closes, the client reconnects
+/// without backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Supplies the client's token for each call.
@@ -56,7 +56,7 @@ impl Authorization {
 
 impl std::fmt::Debug for Authorization {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The token is a secret.
+        // Omit the token, because it is a secret.
         f.debug_struct("Authorization").finish_non_exhaustive()
     }
 }
@@ -110,7 +110,7 @@ pub(crate) struct Endpoint {
 #[derive(Default)]
 struct State {
     transport: Option<Transport>,
-    /// Counts connections, so that a late error from an old connection doesn't close the current one.
+    /// Increases with each new connection, so that a late error from an old connection doesn't close the current one.
     generation: u64,
     failures: u64,
     last_failure: Option<String>,
@@ -201,7 +201,7 @@ impl Endpoint {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        // Nothing can panic while the state is half updated, so it is safe to ignore a poisoned mutex.
+        // No code can panic partway through updating the state, so it is safe to ignore a poisoned mutex.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -104,7 +104,7 @@ impl Counter {
     }
 
     fn with(self, change: impl FnOnce(Field) -> Field) -> Self {
-        // A different field needs its own queue.
+        // The new counter may refer to a different field, so it can't share this counter's queue.
         Self {
             exact: self.exact.map(|_| Arc::default()),
             ..Self::new(change(self.field))
@@ -166,7 +166,7 @@ async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<Exac
     }
 }
 
-/// Dequeues as many additions as fit in one change without overflow, and returns them with their sum.
+/// Dequeues as many additions as can be summed without overflow, and returns them along with their sum.
 fn take_waiting(queue: &Mutex<Queue>) -> Option<(i64, Vec<Addition>)> {
     let mut queue = lock(queue);
     queue.waiting.retain(|addition| !addition.reply.is_closed());

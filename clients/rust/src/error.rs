@@ -45,9 +45,9 @@ struct Inner {
     reason: ErrorReason,
     detail: Option<ErrorDetail>,
     outcome: Option<Outcome>,
-    /// True if a prompt retry of the same request may succeed, on this or another endpoint.
+    /// True if retrying the same request soon may succeed, on this or another endpoint.
     transient: bool,
-    /// True if the connection failed, rather than the operation.
+    /// True if the error is a connection failure rather than an error that a node returned.
     broken: bool,
     attempts: u32,
     request_id: Option<RequestId>,
@@ -93,7 +93,7 @@ impl Error {
         &self.0.message
     }
 
-    /// Returns the specific cause, or `Unspecified` if the cause is unknown or newer than this client.
+    /// Returns the specific cause, or `Unspecified` if there is none or this client doesn't recognize it.
     #[must_use]
     pub fn reason(&self) -> ErrorReason {
         self.0.reason
@@ -165,7 +165,7 @@ impl Error {
         self.0.endpoint.as_deref()
     }
 
-    /// Returns true if the connection failed, rather than the operation.
+    /// Returns true if the error is a connection failure rather than an error that a node returned.
     pub(crate) fn is_broken_connection(&self) -> bool {
         self.0.broken
     }
@@ -198,7 +198,7 @@ impl Error {
         error
     }
 
-    /// Creates the error for when no endpoint was reachable, so nothing was sent.
+    /// Creates the error for an operation that was never sent because no endpoint was reachable.
     pub(crate) fn unreachable(kind: Kind, message: impl Into<String>) -> Self {
         let mut error = Self::local(kind, Code::Unavailable, message);
         error.0.transient = true;
@@ -253,9 +253,11 @@ impl Error {
         self
     }
 
-    /// Marks the failure of an update that lost every race with other writers. `read` is the state that the update last
-    /// read, and its context replaces the one in the server's error. The server's context is unsafe to write with,
-    /// because it covers versions that the update has not read.
+    /// Marks the failure of an update that lost every race with other writers.
+    ///
+    /// `read` is the state that the update last read. The context from that read replaces the context in the server's
+    /// error. Writing with the server's context would be unsafe, because it covers versions that the update has not
+    /// read.
     pub(crate) fn after_lost_races(mut self, read: UnresolvedConflict) -> Self {
         self.0.conflict = Some(read);
         self
@@ -279,8 +281,8 @@ impl Error {
         };
         let mut error = Self::failed(kind, status.code(), message, detail);
         if broken {
-            // Match other gRPC libraries. tonic reports UNKNOWN, CANCELLED or INTERNAL, depending on how the connection
-            // broke.
+            // Report `UNAVAILABLE`, as other gRPC libraries do. Depending on how the connection broke, `tonic` reports
+            // `UNKNOWN`, `CANCELLED` or `INTERNAL` instead.
             error.0.code = Code::Unavailable;
             error.0.transient = true;
             error.0.broken = true;
@@ -308,7 +310,7 @@ impl Error {
             _ => Outcome::Unknown,
         };
         let transient = match &detail {
-            // The reason is missing or newer than this client, so fall back to the status code.
+            // The reason is missing or unknown to this client, so fall back to the status code.
             Some(detail) if detail.reason() == ErrorReason::Unspecified => {
                 detail.safe_to_retry && code == Code::Unavailable
             }
@@ -333,7 +335,8 @@ impl Error {
         }))
     }
 
-    /// Creates the error for a lock that is still held after `tries` attempts. `context` covers the holder's value.
+    /// Creates the error for a lock that another client still holds after `tries` attempts. `context` covers the value
+    /// that the holder stored in the lock's key.
     pub(crate) fn lock_held(message: String, context: &Context, tries: u32) -> Self {
         let detail = ErrorDetail {
             reason: ErrorReason::KeyExists.into(),

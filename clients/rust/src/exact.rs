@@ -41,8 +41,8 @@ pub(crate) async fn add(
     }
     let mut is_new = false;
     loop {
-        // Start a new row if the 64-bit total would overflow. If the old row is uncertain, correct its total first,
-        // because a new row can't undo the old row's failed additions.
+        // The counter stores one row per writer. Start a new row if this row's 64-bit total would overflow. But if a
+        // failed call may have changed this row, correct its total first, because a new row can't undo that change.
         let usable = |row: &Row| row.uncertain || row.total.checked_add(amount).is_some();
         let row = match known.take().filter(usable) {
             Some(row) => row,
@@ -58,7 +58,8 @@ pub(crate) async fn add(
         if error.reason() != ErrorReason::WriterExpired {
             return Err(error);
         }
-        // A new row can't remove uncertain additions from the old one, so the caller must get the error.
+        // If a failed addition may have been counted in the expired row, a new row can't undo it. In that case, return
+        // the error instead of retrying.
         let is_final = is_new || row.uncertain;
         *known = None;
         if is_final {
@@ -76,7 +77,7 @@ impl Row {
             sequence: self.sequence,
             total,
         });
-        // Set the flag before sending, in case this future is dropped.
+        // Mark the total as uncertain before sending, in case this future is dropped during the call.
         let before = mem::replace(&mut self.uncertain, true);
         let sent = field.update(change).await;
         match &sent {

@@ -115,7 +115,7 @@ impl Acquire {
             put = put.request_id(id);
         }
         let sent = Instant::now();
-        // A response is useless once the lock has expired.
+        // Time out the put after one TTL. If the response took any longer, the lock might already have expired.
         let put = put
             .only_if(Condition::Absent)
             .return_current()
@@ -147,8 +147,8 @@ impl Acquire {
         }
     }
 
-    /// Builds the lock after a successful put. Returns `None` if an earlier attempt acquired the lock and the lease has
-    /// already expired.
+    /// Builds the lock after a successful put. Returns `None` if an earlier attempt acquired the lock, but that
+    /// attempt's lease has since expired.
     async fn taken(
         &self,
         taken: PutResult,
@@ -229,7 +229,7 @@ impl Lock {
     /// Waits until the lock is lost or released. When it returns, stop any work that needs the lock.
     pub async fn lost(&self) {
         let mut state = self.held.state.subscribe();
-        // The sender lives as long as this lock.
+        // This can't fail, because the channel's sender lives as long as this lock.
         let _ = state.wait_for(Option::is_none).await;
     }
 
@@ -305,7 +305,7 @@ impl Held {
 
 /// Renews the lease periodically until the lock is lost.
 async fn renew(held: Arc<Held>) {
-    // Renew often enough that two renewals can fail before the lease ends.
+    // Renew often enough that two renewals in a row can fail without the lease expiring.
     let interval = held.ttl.mul_f64(0.3);
     let Some(until) = *held.state.borrow() else {
         return;

@@ -17,15 +17,15 @@ pub trait Target: Call + Clone + Send + Sync + 'static {}
 
 impl<T: Call + Clone + Send + Sync + 'static> Target for T {}
 
-/// A target whose operations accept an explicit context. A [`Session`](crate::Session) doesn't, because it tracks
-/// contexts automatically.
+/// A [`Target`] whose operations accept an explicit context. A [`Session`](crate::Session) doesn't implement this
+/// trait, because it tracks contexts automatically.
 pub trait Stateless {}
 
 impl Stateless for Client {}
 impl Stateless for Pipeline {}
 impl Stateless for Batched {}
 
-/// The target of operations that are sent together in a [batch](Client::batch_write).
+/// A marker type for operations that are sent as part of a [batch](Client::batch_write) instead of individually.
 #[derive(Clone, Copy, Debug)]
 pub struct Batched(());
 

@@ -26,8 +26,9 @@ impl RequestId {
         &self.0
     }
 
-    /// Derives the ID of a batch item: the last four bytes of the batch's ID are combined with the item's index using
-    /// XOR. The server derives IDs the same way, so each item is applied once even if the batch is retried in parts.
+    /// Derives the ID of a batch item by combining the item's index with the last four bytes of the batch's ID, using
+    /// XOR. The server derives IDs the same way, so each item is applied once even if a retry resends only some of the
+    /// items.
     pub(crate) fn of_item(self, index: u32) -> Self {
         Self((u128::from_be_bytes(self.0) ^ u128::from(index)).to_be_bytes())
     }

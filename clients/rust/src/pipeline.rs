@@ -75,14 +75,14 @@ struct Inner {
 struct OpenStream {
     /// The queue of operations to send.
     entries: mpsc::UnboundedSender<Entry>,
-    /// The client's access token, read just before the stream was opened. If the token was renewed at that moment, the
-    /// stream may be using a newer one.
+    /// The client's access token, read just before the stream was opened. If the token was renewed between those two
+    /// steps, the stream is using a newer token than this one.
     token: Token,
 }
 
 type Token = Option<MetadataValue<Ascii>>;
 
-/// A queued operation. Each one holds an in-flight permit, which limits the length of the queue.
+/// A queued operation. Each queued operation holds an in-flight permit, so the number of permits bounds the queue.
 struct Entry {
     operation: operation::Op,
     timeout: Duration,
@@ -93,7 +93,7 @@ type Waiter = oneshot::Sender<Result<OperationResult, Status>>;
 
 impl Pipeline {
     pub(crate) fn new(client: Client, in_flight: usize) -> Self {
-        // `close` acquires all permits at once, and that count is a `u32`.
+        // The limit must fit in a `u32`, because `close` acquires all permits with one `acquire_many` call.
         let in_flight = in_flight.clamp(1, u32::MAX as usize);
         Self {
             inner: Arc::new(Inner {
@@ -145,7 +145,8 @@ impl Pipeline {
         Touch::new(self.clone(), request::key(bucket, key), expiry, options)
     }
 
-    /// Waits for all in-flight operations to finish and closes the pipeline. Later operations fail as not applied.
+    /// Waits for all in-flight operations to finish and closes the pipeline. Operations that are started afterward fail
+    /// and are not applied.
     pub async fn close(&self) {
         let inner = &*self.inner;
         let all = u32::try_from(inner.in_flight).unwrap_or(u32::MAX);

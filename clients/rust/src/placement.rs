@@ -22,7 +22,7 @@ const REFRESH_MIN: Duration = Duration::from_secs(1);
 /// capped at half of the operation's remaining time.
 const FIRST_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long to wait for connections to the replicas before using a new table.
+/// How long to wait for connections to the replicas before using a newly fetched placement table.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// The maximum number of bits in a partition number.
@@ -192,7 +192,8 @@ impl Router {
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
             table.fetch(client, &key.bucket);
-            // Don't let an unresponsive node use up the deadline. Running without a table only costs an extra hop.
+            // Don't let an unresponsive node use up the operation's time. Without the table, the request just takes an
+            // extra hop.
             let remaining = budget.deadline.saturating_duration_since(Instant::now());
             let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.fetched_at.lock()).await;
         }

@@ -59,7 +59,7 @@ pub trait KeyResult: Send + 'static {
     fn topology_epoch(&self) -> Option<u64>;
 }
 
-/// Builds a key. `place` is `bucket` or `bucket/group`.
+/// Builds a key. `place` is a name of the form `bucket` or `bucket/group`.
 pub(crate) fn key(place: impl Into<String>, key: impl AsRef<[u8]>) -> proto::Key {
     let (bucket, group) = split_place(place.into());
     let key = Bytes::copy_from_slice(key.as_ref());

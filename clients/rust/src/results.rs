@@ -226,7 +226,8 @@ impl From<proto::GetResponse> for GetResult {
         let report = response.report.unwrap_or_default().into();
         let revision = response.revision;
         let mut versions: Vec<Version> = response.versions.into_iter().map(Version::from).collect();
-        // Check the versions rather than the `state` field, which could indicate a value even if the response has none.
+        // Derive the result from the versions. The `state` field could claim that the key has a value even when the
+        // response contains no versions.
         match versions.pop() {
             None => Self::Absent(Absent {
                 context,

@@ -29,7 +29,7 @@ pub(crate) trait Resumable: Send + Sync + 'static {
     fn advance(&mut self, message: &Self::Message) -> bool;
 }
 
-/// The items of a stream, across reconnections. Dropping it ends the current call.
+/// The items of a stream that may span several gRPC calls. Dropping this value cancels the current call.
 pub(crate) struct Items<M, T> {
     /// The future that makes the gRPC calls. It runs only while the items are being polled.
     driver: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -61,7 +61,7 @@ impl Reader {
         }
     }
 
-    /// Returns true if the consumer was busy at `time` and has since resumed polling.
+    /// Returns true if the consumer most recently resumed polling after `time`.
     fn missed(&self, time: Instant) -> bool {
         *self
             .returned_at

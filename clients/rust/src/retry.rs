@@ -26,7 +26,7 @@ pub(crate) struct Attempts {
     budget: Budget,
     backoff: Backoff,
     made: u32,
-    /// True if any attempt may have been applied. It stays true even if a later attempt is definitely rejected.
+    /// True if any attempt may have been applied. It stays true even if a later attempt is rejected.
     unknown: bool,
     failed_at: Option<String>,
 }

@@ -24,8 +24,8 @@ pub struct Entry {
     pub key: Bytes,
     /// The key's state.
     pub state: KeyState,
-    /// True if a watch is repeating this state because it switched replicas. You may already have seen newer states of
-    /// the key.
+    /// True if a watch is redelivering this state because the watch switched replicas. You may already have seen newer
+    /// states of the key.
     pub replayed: bool,
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn detail_of(status: &Status) -> Option<ErrorDetail> {
 pub(crate) fn type_mismatch(message: &str, context: Bytes) -> Status {
     let detail = ErrorDetail {
         reason: ErrorReason::TypeMismatch.into(),
-        // If the response is to a write, the write was rejected, because only rejected writes return a value.
+        // The response to a write includes the current value only if the write was rejected, so nothing was applied.
         write_outcome: WriteOutcome::NotApplied.into(),
         safe_to_retry: true,
         context,
@@ -60,7 +60,7 @@ pub(crate) fn with_detail(code: Code, message: &str, detail: &ErrorDetail) -> St
     Status::with_details(code, message, status.encode_to_vec().into())
 }
 
-/// Returns true if the transport created the status after a connection failure, rather than a server sending it.
+/// Returns true if the status was generated locally after a connection failure, and was not sent by a server.
 pub(crate) fn is_broken_connection(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::Internal => status.source().is_some(),

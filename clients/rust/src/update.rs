@@ -224,7 +224,7 @@ struct Updater<'a> {
     resolver: Option<Arc<dyn Resolver>>,
     read: ReadOptions,
     write: WriteOptions,
-    /// The budget of the whole update.
+    /// The time and attempt limits for the whole update.
     budget: Budget,
 }
 
@@ -308,8 +308,9 @@ impl Updater<'_> {
 
     /// Merges the siblings that remain after this update's write raced with other writes.
     ///
-    /// If another writer has already built on this update's write, that writer does the merging instead. This rule
-    /// ensures that racing updates don't keep merging forever, and that the last one to finish leaves a single version.
+    /// If another writer has already seen this update's write, this update stops and leaves the merge to that writer.
+    /// This rule ensures that racing updates don't keep merging forever, and that the last one to finish leaves a
+    /// single version.
     async fn resolve_siblings(
         &self,
         value: Option<Value>,

@@ -47,8 +47,8 @@ impl fmt::Debug for Context {
 pub struct Dot {
     /// The random ID of the replica's store.
     pub replica: u64,
-    /// Identifies a sequence of counters. The replica starts a new epoch whenever it may have forgotten its earlier
-    /// writes to the key, so that it never reuses a dot.
+    /// Distinguishes separate sequences of `counter` values. The replica starts a new epoch whenever it may have lost
+    /// track of its earlier writes to the key, so that it never reuses a dot.
     pub epoch: u32,
     /// The write's sequence number for this key, replica and epoch. It starts at 1 and has no gaps.
     pub counter: u64,
@@ -126,7 +126,7 @@ impl From<proto::Version> for Version {
         Self {
             value: match version.body {
                 Some(proto::version::Body::Value(value)) => Some(value.into()),
-                // Reads reject CRDT values before this conversion.
+                // A CRDT value never gets here, because reads reject it earlier.
                 Some(proto::version::Body::Deleted(_) | proto::version::Body::Merged(_)) | None => {
                     None
                 }

@@ -28,8 +28,8 @@ pub enum WatchEvent {
     /// With [`Watch::include_current`], the watch then redelivers every existing key, followed by `Synced`. Any key
     /// that was not redelivered no longer exists. Without that option, wait for `Synced` and then read the keys again.
     Gap,
-    /// Sent once after the watch starts and once after every gap. If a write happened before this event and the watch
-    /// has not delivered it, any `QUORUM` read will see that write.
+    /// The watch has caught up. This event is sent once after the watch starts and once after every gap. Every write
+    /// made before this event is either delivered by the watch or visible to a `QUORUM` read.
     Synced,
 }
 

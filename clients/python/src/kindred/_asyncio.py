@@ -87,7 +87,7 @@ class Connections:
 
     async def _call_batch(self, batch: Batch[R]) -> tuple[list[BatchItem[R]], Failure | None]:
         """Makes one call of a batch. Returns the completed items and the call's failure, if any."""
-        # Read every item before yielding any, so that a slow consumer can't exceed the call's deadline.
+        # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
         try:

@@ -86,5 +86,5 @@ def _is_less_informative(failure: Failure, before: Failure) -> bool:
     if failure.no_connection and before.no_connection:
         # A configuration error is more useful than a report that another node is down.
         return before.no_connection.misconfigured and not failure.no_connection.misconfigured
-    # A timeout at the client's own deadline says nothing about what went wrong.
+    # A client-side timeout gives no information about the cause, so keep the previous failure.
     return failure.code is grpc.StatusCode.DEADLINE_EXCEEDED and failure.detail is None

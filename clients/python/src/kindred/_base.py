@@ -39,7 +39,8 @@ class BaseClient(ABC):
     :param direct_routing: sends each request straight to a replica of its key, which saves a network hop.
         The client must be able to reach every node's address.
     :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
-    :param update_attempts: how many times `update` tries to win a race. If None, only `timeout` limits it.
+    :param update_attempts: the maximum number of attempts that `update` makes when it races with other
+        writers. If None, `update` retries until `timeout` elapses.
     """
 
     def __init__(

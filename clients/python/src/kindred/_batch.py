@@ -249,6 +249,7 @@ def _options_of(message: kv_pb2.Mutation) -> types_pb2.WriteOptions:
 
 
 def _item_id(batch_id: bytes, index: int) -> bytes:
-    # Derive the ID as the server does, so that a resent batch gets the same item IDs from any client.
+    # Derive the ID the same way as the server, so that the item IDs stay the same no matter which client
+    # resends the batch.
     last = int.from_bytes(batch_id[-4:], "big") ^ index
     return batch_id[:-4] + last.to_bytes(4, "big")

@@ -83,7 +83,7 @@ class Field:
         return self._exact
 
     def give_up(self, amount: int) -> None:
-        """Makes the next call subtract an addition that was applied even though it was canceled."""
+        """Undoes an addition that was applied despite being canceled. The next call subtracts it."""
         self._given_up += amount
 
     def add(self, amount: int) -> Steps[int]:
@@ -105,8 +105,8 @@ class Field:
             if row is None or row.process != os.getpid() or not (row.uncertain or _fits(row.total + amount)):
                 first = yield from self._change_total(kv_pb2.RunningTotal())
                 row = self._row = _Row(first.writer_id)
-            # If the total would overflow here, a failed call may have changed this row. A new row can't undo
-            # that change, so resend this row's confirmed total before starting a new row.
+            # A row that would overflow is kept only if a failed call may have changed it. A new row can't
+            # undo that change, so resend this row's confirmed total before starting a new row.
             confirm_only = not _fits(row.total + amount)
             total = row.total if confirm_only else row.total + amount
             row.sequence += 1
@@ -196,7 +196,7 @@ class Field:
 
 
 class Sum(Generic[F]):
-    """The total of several additions that are sent in one call. Their callers all wait for `future`."""
+    """The total of several additions that are sent in one call. Each caller waits for `future`."""
 
     __slots__ = ("amount", "future", "sent")
 

@@ -60,10 +60,9 @@ class Endpoints:
         """Returns the endpoint for the next attempt.
 
         Uses the first endpoint in `replicas` that isn't broken and hasn't been tried. If there is none,
-        uses the next configured endpoint in round-robin order. Among the configured endpoints, working
-        ones come first, and ties go to those that this operation hasn't tried recently. If all configured
-        endpoints are broken, for example because their nodes left the cluster, uses any working discovered
-        endpoint.
+        uses the next configured endpoint in round-robin order. Among the configured endpoints, it prefers
+        working ones, and then ones that this operation hasn't tried recently. If all configured endpoints are
+        broken, for example because their nodes left the cluster, uses any working discovered endpoint.
         """
         for replica in replicas:
             if self._states[replica] is not Reachability.BROKEN and replica not in tried:

@@ -32,7 +32,7 @@ _TRANSIENT = frozenset(
     }
 )
 
-# gRPC has no dedicated code for a connection that breaks during a call. It is usually, but not always,
+# gRPC has no dedicated code for a connection that breaks during a call. The code is usually, but not always,
 # UNAVAILABLE. grpc.aio reports "Internal error from Core" if it was writing to a stream at the time.
 _BROKEN = re.compile(
     "Internal error from Core|RST_STREAM|Stream removed|GOAWAY|[Ss]ocket|[Cc]onnection|[Tt]ransport"
@@ -57,7 +57,7 @@ class Failure:
     """True if the client was already closed, so the attempt doesn't count."""
 
     token_expired: bool = False
-    """True if a stream outlived the access token that opened it."""
+    """True if the stream's access token expired while the stream was open."""
 
     @property
     def broken(self) -> bool:
@@ -70,7 +70,7 @@ class Failure:
 
     @property
     def transient(self) -> bool:
-        """True if a retry is safe and may succeed. Writes qualify because they all have request IDs."""
+        """True if a retry is safe and may succeed. Request IDs make all writes safe to retry."""
         if self.token_expired:
             return True
         if self.detail is not None:

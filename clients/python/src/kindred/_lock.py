@@ -25,7 +25,8 @@ from kindred.errors import ClientClosedError, InvalidRequestError, KindredError,
 from kindred.v1 import types_pb2
 from kindred.values import Context, Found
 
-# The fraction of the TTL after which the lock is renewed. This leaves time for two renewals to fail.
+# The fraction of the TTL after which the lock is renewed. Two renewals in a row can fail without the lock
+# expiring.
 _TOUCH_AFTER = 0.3
 
 # These reasons mean that another client has written the key, so the lock is lost.
@@ -43,7 +44,10 @@ class Holding:
     context: Context
     token: int
     until: float
-    """The end of the lease, as measured by `operations.clock`. Until then, the lock is exclusive."""
+    """The end of the lease, as measured by `operations.clock`.
+
+    Until then, no other client can hold the lock.
+    """
     released: bool = False
 
     @property

@@ -195,7 +195,7 @@ class Operations:
         """Reads a CRDT."""
         options = read or self.settings.read
         if options is not None:
-            # With omit_data, a counter would read as 0.
+            # Ignore `omit_data`, which would make a counter read as 0.
             options = replace(options, omit_data=False)
         request = self.requests.get(bucket, key, options)
         response: kv_pb2.GetResponse = yield from self._unary("Get", request, bucket, request.key.key)

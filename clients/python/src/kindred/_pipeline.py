@@ -26,11 +26,11 @@ from kindred.v1 import kv_pb2
 IN_FLIGHT = 1_024
 GROUP_OPERATIONS_MAX = 1_000
 GROUP_BYTES_MAX = 1024 * 1024
-# The server rejects larger messages by closing the stream, which would fail all of its operations.
+# If a message is larger than this, the server closes the stream, which fails every operation on it.
 OPERATION_BYTES_MAX = 4 * 1024 * 1024
 # The interval between checks for operations that have timed out.
 TICK_S = 0.1
-# How long to keep waiting for a response after an operation's deadline. The server's own timeout error
+# How long past an operation's deadline the client waits for a response. The server's own timeout error
 # arrives at about the deadline, and is more informative than the client's.
 _OVERDUE_S = 0.02
 
@@ -213,7 +213,7 @@ class PipelineCore(Generic[S]):
         return completed
 
     def tick(self) -> tuple[list[Completion[S]], list[tuple[Stream[S], bool]]]:
-        """Fails overdue operations. If a retry is due, assigns it to a stream, as `submit` does."""
+        """Fails operations that have timed out, and assigns any retries that are due to streams."""
         now = self._operations.clock()
         completed: list[Completion[S]] = []
         for stream in [*self._streams.values(), *self._retiring]:
@@ -291,7 +291,8 @@ def _is_outdated(stream: Stream[S]) -> bool:
     try:
         return stream.is_outdated()
     except Exception:
-        # The token function raised. The next stream calls it again and reports the error if it persists.
+        # The token function raised an exception. Opening the next stream calls the function again, and
+        # reports the error if it persists.
         return True
 
 

@@ -24,7 +24,8 @@ CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
     # Detect an unresponsive connection within 15 seconds during a call.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
-    # Current versions of gRPC core use this timeout for keepalive pings. Its default is 60 seconds.
+    # Current versions of gRPC core time out keepalive pings with this option instead of
+    # `keepalive_timeout_ms`. The default is 60 seconds.
     ("grpc.http2.ping_timeout_ms", 5_000),
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),

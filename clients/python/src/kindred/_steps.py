@@ -1,4 +1,4 @@
-"""Steps describe I/O. An operation is a generator that yields steps, and a client executes them.
+"""Steps, which describe I/O. An operation is a generator that yields steps for a client to execute.
 
 The blocking and asyncio clients run the same operations and differ only in how they execute a step.
 """

@@ -96,8 +96,8 @@ class ResumedStream(ABC, Generic[R]):
 def key_range(bucket: str, bounds: RangeOptions) -> types_pb2.KeyRange:
     prefix, start, end = bounds.get("prefix", b""), bounds.get("start", b""), bounds.get("end", b"")
     key = _wire.key_bytes
-    # An empty group selects only ungrouped keys. Grouped keys are left out because results have no
-    # group name.
+    # An empty group selects only ungrouped keys. Grouped keys are excluded because the results don't include
+    # group names.
     name, group = _wire.split_place(bucket)
     return types_pb2.KeyRange(
         bucket=name, group=group.encode(), prefix=key(prefix), start=key(start), end=key(end)

@@ -51,7 +51,7 @@ _LOST_RACE = frozenset(
     {Reason.TOO_MANY_SIBLINGS, Reason.CONFLICT, Reason.KEY_EXISTS, Reason.CONTEXT_NOT_REACHED}
 )
 
-# The minimum duration of an attempt. A fast attempt can otherwise measure as zero on a coarse clock.
+# A lower bound on the measured duration of an attempt. A coarse clock can report zero for a fast attempt.
 _ATTEMPT_MIN_S = 0.001
 
 
@@ -74,8 +74,8 @@ def update(
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
     read = read or ReadOptions(consistency=Consistency.QUORUM)
     if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
-        # Such a read omits data that its context still covers, so the write would replace data that `change`
-        # never saw.
+        # These options omit data that the read's context still covers, so the write would replace data that
+        # `change` never saw.
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
     for _ in _attempt_numbers(settings.update_attempts):
         races.start_attempt()
@@ -127,7 +127,7 @@ def _merge_siblings(
     stored: PutResult,
     races: _Races,
 ) -> Steps[UpdateResult]:
-    """Merges any siblings of the stored write until one version is left.
+    """Merges the siblings that remain after this update's write, until one version is left.
 
     The update stops merging as soon as another writer has seen the version that this update wrote. That
     writer then takes over the merge. As a result, at least one of the concurrent updates always finishes,

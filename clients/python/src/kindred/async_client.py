@@ -221,14 +221,20 @@ class AsyncClient(BaseClient):
     async def compare_and_set(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[CompareAndSetOptions]
     ) -> CompareResult:
-        """Stores a value if the condition in `options` holds. The result is true if it was applied."""
+        """Stores a value if the condition in `options` holds.
+
+        The result is truthy if the write was applied.
+        """
         steps = self._operations.compare_and_set(bucket, key, value, options)
         return await self._connections.run(steps)
 
     async def compare_and_delete(
         self, bucket: str, key: str | bytes, **options: Unpack[CompareAndDeleteOptions]
     ) -> CompareResult:
-        """Deletes a key if the condition in `options` holds. The result is true if it was applied."""
+        """Deletes a key if the condition in `options` holds.
+
+        The result is truthy if the write was applied.
+        """
         steps = self._operations.compare_and_delete(bucket, key, options)
         return await self._connections.run(steps)
 
@@ -283,11 +289,11 @@ class AsyncClient(BaseClient):
         return AsyncRegister(Field(self._operations, bucket, key, **options), self._connections)
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """Returns a max register, which keeps the largest number that any client offers."""
+        """Returns a max register, which keeps the largest number written by any client."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_least")
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """Returns a min register, which keeps the smallest number that any client offers."""
+        """Returns a min register, which keeps the smallest number written by any client."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_most")
 
     # ---- Many keys ------------------------------------------------------------------------

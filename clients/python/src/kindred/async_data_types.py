@@ -22,7 +22,7 @@ class AsyncCounter(_AsyncDataType):
 
     Share one object between tasks. While a call is in flight, the counter combines further additions into
     the next call. Because calls are shared, canceling a waiting task doesn't undo that task's addition. An
-    exact counter is the exception: it undoes the canceled addition by the end of its next call.
+    exact counter is the exception: its next call undoes the canceled addition.
     """
 
     def __init__(self, field: Field, connections: Connections) -> None:
@@ -57,7 +57,7 @@ class AsyncCounter(_AsyncDataType):
             if future.cancelled():
                 return
             error = future.exception()
-            # The outcome NONE means that the addition counts, but the new value couldn't be read.
+            # The outcome NONE means that the addition was applied, but the new value couldn't be read.
             if error is None or (isinstance(error, KindredError) and error.outcome is Outcome.NONE):
                 self._field.give_up(amount)
 
@@ -138,18 +138,18 @@ class AsyncRegister(_AsyncDataType):
 
 
 class AsyncExtremum(_AsyncDataType):
-    """The largest or smallest number that any client has offered."""
+    """A max or min register, which keeps the largest or smallest number written by any client."""
 
     def __init__(self, field: Field, connections: Connections, extreme: Extreme) -> None:
         super().__init__(field, connections)
         self._extreme = extreme
 
     async def offer(self, number: int) -> int:
-        """Offers a number and returns the new extremum."""
+        """Stores `number` if it is a new maximum (or minimum), and returns the resulting value."""
         return await self._connections.run(self._field.offer(self._extreme, number))
 
     async def value(self) -> int | None:
-        """Reads the extremum. Returns None if no number has been offered."""
+        """Reads the register. Returns None if no number has been written."""
         return await self._connections.run(self._field.extreme(self._extreme))
 
 

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 class AsyncPipeline:
     """Sends operations without waiting for earlier results, and combines ready operations into one message.
 
-    Awaiting a method waits until fewer than `in_flight` operations are pending, and returns a future.
-    Await that future to get the result::
+    Each method is a coroutine that waits until fewer than `in_flight` operations are pending, and then
+    returns a future. Await that future to get the result::
 
         async with client.pipeline() as pipeline:
             future = await pipeline.get("carts", "ann")
@@ -236,7 +236,8 @@ class AsyncPipeline:
         self._schedule_tick()
 
     async def _fetch_placement(self, bucket: str) -> None:
-        # The token function may raise, or the client may be closed. Operations work without a placement.
+        # The fetch fails if the token function raises or the client is closed. Ignore the error, because
+        # operations also work without a placement table.
         with suppress(Exception):
             await self._connections.run(self._operations.fetch_placement(bucket))
 

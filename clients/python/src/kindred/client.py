@@ -219,14 +219,20 @@ class Client(BaseClient):
     def compare_and_set(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[CompareAndSetOptions]
     ) -> CompareResult:
-        """Stores a value if the condition in `options` holds. The result is true if it was applied."""
+        """Stores a value if the condition in `options` holds.
+
+        The result is truthy if the write was applied.
+        """
         steps = self._operations.compare_and_set(bucket, key, value, options)
         return self._connections.run(steps, self._cancellation)
 
     def compare_and_delete(
         self, bucket: str, key: str | bytes, **options: Unpack[CompareAndDeleteOptions]
     ) -> CompareResult:
-        """Deletes a key if the condition in `options` holds. The result is true if it was applied."""
+        """Deletes a key if the condition in `options` holds.
+
+        The result is truthy if the write was applied.
+        """
         steps = self._operations.compare_and_delete(bucket, key, options)
         return self._connections.run(steps, self._cancellation)
 
@@ -289,13 +295,13 @@ class Client(BaseClient):
         )
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """Returns a max register, which keeps the largest number that any client offers."""
+        """Returns a max register, which keeps the largest number written by any client."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_least"
         )
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """Returns a min register, which keeps the smallest number that any client offers."""
+        """Returns a min register, which keeps the smallest number written by any client."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_most"
         )
@@ -451,12 +457,13 @@ class Session:
                         code=grpc.StatusCode.DEADLINE_EXCEEDED,
                         outcome=unsent,
                     )
-            # A canceled operation can get here before it is first in the queue, but it sends nothing.
+            # A canceled operation can get here before it reaches the front of the queue. That is safe,
+            # because it sends no request.
             return client._connections.run(steps, client._cancellation)
 
 
 class _Ticket(threading.Event):
-    """A place in a key's queue. The event is set when it reaches the front or is canceled."""
+    """A position in a key's queue. The event is set when the ticket reaches the front or is canceled."""
 
     def cancel(self) -> None:
         self.set()

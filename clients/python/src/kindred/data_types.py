@@ -1,7 +1,7 @@
 """CRDTs for the blocking client: counters, sets, flags, registers, maximums and minimums.
 
-A change describes an operation, such as "add 1", instead of its result. It takes one call with no
-preceding read, and concurrent changes don't create siblings.
+A change is sent as an operation, such as "add 1", rather than as the resulting value. Each change takes one
+call and needs no prior read. Concurrent changes don't create siblings.
 """
 
 from __future__ import annotations
@@ -76,8 +76,8 @@ class Counter(_DataType):
         except Exception as error:
             total.future.set_exception(error)
         except BaseException:
-            # Only this thread was interrupted. Report a regular error to the other threads that share the
-            # call.
+            # The interruption applies only to this thread, so give the other threads that share the call an
+            # ordinary `KindredError`.
             with self._lock:
                 total.send()
             total.future.set_exception(
@@ -157,7 +157,7 @@ class Register(_DataType):
 
 
 class Extremum(_DataType):
-    """The largest or smallest number that any client has offered."""
+    """A max or min register, which keeps the largest or smallest number written by any client."""
 
     def __init__(
         self, field: Field, connections: Connections, cancellation: Cancellation | None, extreme: Extreme
@@ -166,9 +166,9 @@ class Extremum(_DataType):
         self._extreme = extreme
 
     def offer(self, number: int) -> int:
-        """Offers a number and returns the new extremum."""
+        """Stores `number` if it is a new maximum (or minimum), and returns the resulting value."""
         return self._run(self._field.offer(self._extreme, number))
 
     def value(self) -> int | None:
-        """Reads the extremum. Returns None if no number has been offered."""
+        """Reads the register. Returns None if no number has been written."""
         return self._run(self._field.extreme(self._extreme))

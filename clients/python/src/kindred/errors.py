@@ -39,7 +39,7 @@ class Reason(enum.Enum):
     OPERATION_UNKNOWN = 26
     OPERATION_RUNNING = 27
     NOT_READY = 28
-    """Some members don't yet run the release that the request requires."""
+    """Some members can't store this kind of data yet, because they are down or running an earlier release."""
     RESUME_INVALID = 29
     REQUEST_FORGOTTEN = 30
     """The retry came too late to determine whether the first attempt was applied."""
@@ -94,7 +94,7 @@ class ErrorDetail:
 
 
 class KindredError(Exception):
-    """A request failed, after any retries that were safe and within the timeout."""
+    """A request failed. The client has already retried it if that was safe and time allowed."""
 
     def __init__(
         self,
@@ -176,7 +176,7 @@ class ClientClosedError(KindredError):
 
 
 class ConflictError(KindredError):
-    """`update` couldn't resolve siblings, or other clients kept writing first until the timeout."""
+    """`update` couldn't resolve siblings, or kept losing races to other clients until it timed out."""
 
     def __init__(
         self, message: str, *, versions: tuple[Version, ...], context: Context, applied: bool = False

@@ -177,7 +177,10 @@ class CompareAndDeleteOptions(TypedDict, total=False):
     revision: int | None
     """Requires that the key is still at this revision, which comes from an earlier response."""
     data: bytes | str | None
-    """Requires that the value has exactly this data, even if it was changed and then changed back."""
+    """Requires that the value has exactly this data.
+
+    A value that was changed and then changed back still matches.
+    """
     return_current: bool
     """If the condition is false, also returns the key's current state."""
     request_id: bytes | None

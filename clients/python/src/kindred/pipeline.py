@@ -207,7 +207,8 @@ class Pipeline:
         return None
 
     def _fetch_placement(self, bucket: str) -> None:
-        # The token function may raise, or the client may be closed. Operations work without a placement.
+        # The fetch fails if the token function raises or the client is closed. Ignore the error, because
+        # operations also work without a placement table.
         with suppress(Exception):
             self._connections.run(self._operations.fetch_placement(bucket), None)
 

@@ -18,7 +18,7 @@ COUNT = kv_pb2.ScanRequest.CONTENT_COUNT
 
 
 class ScanProgress(NamedTuple):
-    """The progress of a scan. A resumed scan includes the progress before its resume token."""
+    """The progress of a scan, including any progress made before the scan was resumed."""
 
     fraction: float
     """The fraction of the bucket that has been scanned, from 0 to 1."""
@@ -38,7 +38,7 @@ def scan_request(
     if limit is not None and limit < 1:
         raise InvalidRequestError(f"limit must be at least 1, got {limit}")
     if read is None and operations.settings.read is not None:
-        # Inherit only the consistency level. The other defaults are meant for single-key reads.
+        # Inherit only the consistency level. The other default read options apply only to single-key reads.
         read = ReadOptions(operations.settings.read.consistency)
     return kv_pb2.ScanRequest(
         range=key_range(bucket, options),

@@ -240,7 +240,10 @@ class PutResult(NamedTuple):
     dot: Dot
     """The identifier of the version that this write created."""
     versions_held: int
-    """The number of versions on the replica after the write, or 0 if unknown. More than 1 means siblings."""
+    """The number of versions on the coordinating replica after the write, or 0 if unknown.
+
+    A count above 1 means that the key has siblings.
+    """
     report: WriteReport
     revision: int | None = None
     """The key's revision after this write, or None if the bucket isn't linearizable."""

@@ -24,7 +24,9 @@ public final class AsyncCounter {
   /** Sends one request that adds the given amount to the counter. */
   private final LongFunction<CompletableFuture<Long>> call;
 
-  /** Called with the amount of any addition that was applied even though its caller canceled it. */
+  /**
+   * A callback that receives the amount of each addition that was applied despite being canceled.
+   */
   private final LongConsumer undo;
 
   /**
@@ -87,7 +89,7 @@ public final class AsyncCounter {
     if (together.isEmpty()) {
       return;
     }
-    // The request is shared, so canceling one caller's context must not cancel it.
+    // Several callers share the request, so it must not be tied to any one caller's gRPC context.
     Context.ROOT.run(
         () ->
             call.apply(sum)
@@ -135,7 +137,7 @@ public final class AsyncCounter {
       this.amount = amount;
     }
 
-    /** Marks the addition as sent and returns true, unless it was canceled. */
+    /** Marks the addition as sent, unless it was canceled. Returns true if it was marked. */
     synchronized boolean begin() {
       sent = !cancelled && !result.isDone();
       return sent;

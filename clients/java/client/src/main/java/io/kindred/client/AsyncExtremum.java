@@ -5,7 +5,7 @@ import io.kindred.v1.MergedValue;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 
-/** A CRDT that keeps the largest or smallest number that any client has offered. */
+/** A CRDT that keeps the largest or smallest number written by any client. */
 public final class AsyncExtremum {
 
   enum Kind {
@@ -22,9 +22,9 @@ public final class AsyncExtremum {
   }
 
   /**
-   * Offers a number, which is kept if it is the new maximum or minimum.
+   * Stores a number if it is a new maximum (or minimum).
    *
-   * @param number the number to offer
+   * @param number the candidate number
    * @return the resulting maximum or minimum
    */
   public CompletableFuture<Long> offer(long number) {
@@ -37,7 +37,7 @@ public final class AsyncExtremum {
   /**
    * Reads the current maximum or minimum.
    *
-   * @return the number, or empty if none has been offered
+   * @return the number, or empty if none has been written
    */
   public CompletableFuture<OptionalLong> value() {
     return field.read(this::number);

@@ -85,8 +85,8 @@ record AttemptFailure(
   }
 
   /**
-   * Returns a copy of this stream failure for one of the stream's operations. The copy omits the
-   * error detail, which describes the stream rather than the operation.
+   * Converts the failure of a stream into the failure of one operation on that stream. The result
+   * omits the error detail, which describes the stream rather than the operation.
    */
   AttemptFailure ofStream() {
     return new AttemptFailure(code, message, Optional.empty(), sent, broken, endpoint, cause);
@@ -98,7 +98,10 @@ record AttemptFailure(
         Status.Code.UNAVAILABLE, message, Optional.empty(), sent, true, endpoint, cause);
   }
 
-  /** Creates the failure for an attempt that threw, usually because the client is closed. */
+  /**
+   * Creates the failure for an attempt that threw an exception, usually because the client is
+   * closed.
+   */
   static AttemptFailure ofThrown(RuntimeException thrown, boolean sent, String endpoint) {
     Status status =
         thrown instanceof RejectedExecutionException

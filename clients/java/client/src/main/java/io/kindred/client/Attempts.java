@@ -5,8 +5,8 @@ import java.time.Duration;
 import java.util.Optional;
 
 /**
- * Tracks one logical operation across its attempts. If any attempt may have been applied, the
- * operation may have been applied, regardless of later attempts.
+ * Tracks one logical operation across its attempts. Once any attempt has an unknown outcome, the
+ * operation's outcome stays unknown even if later attempts fail.
  *
  * <p>Not thread-safe, because attempts run sequentially.
  */

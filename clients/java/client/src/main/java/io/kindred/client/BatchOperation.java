@@ -195,7 +195,9 @@ final class BatchOperation<Q, R, T> {
     return anyDone || Arrays.stream(failures).anyMatch(Objects::nonNull);
   }
 
-  /** Retries or fails the whole batch after the RPC failed before any item had a response. */
+  /**
+   * Handles an RPC that failed without returning any items, by retrying or failing the whole batch.
+   */
   private Optional<Duration> failAll(AttemptFailure failure) {
     open().forEach(i -> items.get(i).failed(failure));
     Optional<Duration> wait = whole.failed(failure);

@@ -45,7 +45,8 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
       try {
         return renewed.getAsBoolean();
       } catch (RuntimeException e) {
-        // The token supplier threw. The next call asks it again, and fails if it still throws.
+        // The token supplier threw an exception. The next RPC invokes the supplier again, and fails
+        // if the supplier still throws.
         return true;
       }
     }

@@ -6,9 +6,9 @@ import java.util.Optional;
 
 /**
  * Thrown when an {@linkplain KindredClient#update update} can't resolve concurrent versions. This
- * happens if there is no resolver, if other clients keep writing first until the timeout, or if the
- * resolver throws after the update's write was applied. In the last case, the resolver's exception
- * is the cause.
+ * happens if there is no resolver, if the update keeps losing races to other clients until it times
+ * out, or if the resolver throws after the update's write was applied. In the last case, the
+ * resolver's exception is the cause.
  */
 public final class ConflictException extends KindredException {
 

@@ -8,7 +8,7 @@ import java.util.Optional;
  * Selects a CRDT within a key and controls how it is read and written.
  *
  * @param path the field path, outermost name first: up to 8 names of 1 to 255 bytes each, or empty
- *     for the key's own value
+ *     for the key's top-level value
  * @param ttl the TTL that applies if a change creates the value, or empty for the bucket's default
  * @param read the read options, or empty for the client's defaults
  * @param write the write options, or empty for the client's defaults; the request ID is ignored
@@ -20,7 +20,7 @@ public record DataTypeOptions(
     Optional<ReadOptions> read,
     Optional<WriteOptions> write) {
 
-  /** Selects the key's own value and uses the bucket's and the client's defaults. */
+  /** Selects the key's top-level value and uses the bucket's and the client's defaults. */
   public static final DataTypeOptions DEFAULT =
       new DataTypeOptions(List.of(), Optional.empty(), Optional.empty(), Optional.empty());
 

@@ -1,8 +1,9 @@
 package io.kindred.client;
 
 /**
- * A key, or one field of a key, that holds a CRDT. Each method selects a type, and the first change
- * creates the value. Changes don't require a prior read and never create siblings.
+ * Provides access to the CRDT stored in a key or in one field of a key. Each method returns a
+ * handle for one data type. The CRDT is created by the first change. Changes don't require a prior
+ * read and never create siblings.
  */
 public final class DataTypes {
 
@@ -67,7 +68,7 @@ public final class DataTypes {
   }
 
   /**
-   * Returns a max register, which keeps the largest number offered to it.
+   * Returns a max register, which keeps the largest number written to it.
    *
    * @return the max register
    */
@@ -76,7 +77,7 @@ public final class DataTypes {
   }
 
   /**
-   * Returns a min register, which keeps the smallest number offered to it.
+   * Returns a min register, which keeps the smallest number written to it.
    *
    * @return the min register
    */

@@ -16,7 +16,7 @@ public record DeleteOptions(Optional<Causality> causality, Optional<WriteOptions
   /**
    * Sets which versions the delete replaces.
    *
-   * @param superseded a context of the same key, or a blind write mode
+   * @param superseded a context previously returned for this key, or a blind write mode
    * @return the options
    */
   public static DeleteOptions replacing(Causality superseded) {
@@ -26,7 +26,7 @@ public record DeleteOptions(Optional<Causality> causality, Optional<WriteOptions
   /**
    * Sets which versions the delete replaces.
    *
-   * @param superseded a context of the same key, or a blind write mode
+   * @param superseded a context previously returned for this key, or a blind write mode
    * @return a copy of these options with the new setting
    */
   public DeleteOptions withCausality(Causality superseded) {

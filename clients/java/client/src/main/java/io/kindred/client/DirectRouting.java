@@ -27,7 +27,7 @@ final class DirectRouting {
     this.engine = engine;
   }
 
-  /** Returns the first replica that is connected or has just started connecting. */
+  /** Returns the key's first replica whose channel is connected or has just started connecting. */
   Optional<Endpoint> replica(Key key) {
     Placement placement = table(key.place().bucket()).placement;
     if (placement == null) {
@@ -98,7 +98,8 @@ final class DirectRouting {
     }
 
     /**
-     * Fetches the table unless a fetch is in flight. A failure keeps the previous table, if any.
+     * Fetches the table unless a fetch is in flight. If the fetch fails, the previous table stays
+     * in use.
      */
     synchronized CompletableFuture<Placement> fetch() {
       if (!started || fetching.isDone()) {
@@ -106,7 +107,8 @@ final class DirectRouting {
         fetchedNanos = System.nanoTime();
         fetching = new CompletableFuture<>();
         CompletableFuture<Placement> future = fetching;
-        // Use the root context, because the caller's may end before the response arrives.
+        // Use the root gRPC context, because the caller's context may be canceled before the
+        // response arrives.
         Context.ROOT.run(
             () ->
                 engine

@@ -52,8 +52,8 @@ final class Endpoint {
 
   /**
    * Returns true if the channel is connected or started connecting less than a second ago. Without
-   * this limit, a dead host would look usable, because its channel spends most of its time waiting
-   * for a connection attempt to time out.
+   * the one-second limit, a dead host would look usable, because its channel spends most of its
+   * time waiting for a connection attempt to time out.
    */
   boolean isUsable(long nowNanos) {
     return switch (connect()) {

@@ -67,8 +67,8 @@ final class Engine {
   }
 
   /**
-   * Returns the retry state for resuming a stream. Retries are limited by the timeout, but not by a
-   * number of attempts.
+   * Returns the retry state for resuming a stream. Only the timeout limits the retries; there is no
+   * maximum number of attempts.
    */
   Attempts newStream() {
     return Attempts.ofRead(new RetryPolicy(Integer.MAX_VALUE, policy.random()), timeoutNow());
@@ -116,7 +116,9 @@ final class Engine {
         .start();
   }
 
-  /** Starts an operation that ends at the time limit or when the context is canceled. */
+  /**
+   * Starts an operation that is aborted if the time limit elapses or the gRPC context is canceled.
+   */
   <T> CompletableFuture<T> within(
       Duration limit, Context context, Supplier<CompletableFuture<T>> operation) {
     Context.CancellableContext limited;
@@ -157,7 +159,7 @@ final class Engine {
   }
 
   /**
-   * Runs a task once, after a delay or as soon as the context is canceled. The task runs in that
+   * Runs a task after a delay, or earlier if the gRPC context is canceled. The task runs in that
    * context on the client's executor.
    *
    * @return false if the client is closed
@@ -187,7 +189,7 @@ final class Engine {
     try {
       executor.execute(task);
     } catch (RejectedExecutionException closed) {
-      // The client is closed. Run the task inline so that it fails the waiting caller.
+      // The client is closed. Run the task inline so that the waiting caller gets an error.
       task.run();
     }
   }

@@ -16,9 +16,9 @@ import java.util.Optional;
  * @param answered how many replicas responded
  * @param failures the replicas that failed, and why
  * @param topologyEpoch the map version that the coordinator used, or 0 if not applicable
- * @param context the context of the stored versions, for a put that resolves them; set for
- *     TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS, and for TYPE_MISMATCH so that you can delete the
- *     key
+ * @param context a context that covers the stored versions. After TOO_MANY_SIBLINGS, CONFLICT or
+ *     KEY_EXISTS, a put with this context replaces those versions. After TYPE_MISMATCH, use it to
+ *     delete the key.
  * @param field the path of the rejected argument, such as {@code key.key}, or empty
  */
 public record ErrorDetail(

@@ -17,7 +17,7 @@ public enum ErrorReason {
   CONTEXT_NOT_REACHED,
   /** The context is corrupt or too long, or belongs to another key or cluster. */
   CONTEXT_INVALID,
-  /** The key has siblings, but the request requires a single version. A touch always does. */
+  /** The key has siblings, but the request, such as a touch, requires a single version. */
   CONFLICT,
   /** The key has reached its bucket's sibling limit. */
   TOO_MANY_SIBLINGS,
@@ -55,6 +55,9 @@ public enum ErrorReason {
   WRITER_EXPIRED,
   /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,
-  /** Some members don't yet run the release that the request requires. */
+  /**
+   * Some members can't store this kind of data yet, because they are down or running an earlier
+   * release.
+   */
   NOT_READY
 }

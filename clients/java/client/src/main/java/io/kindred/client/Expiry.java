@@ -31,7 +31,10 @@ public sealed interface Expiry {
     }
   }
 
-  /** Keeps the latest expiration of the values that a put replaces. Valid only for puts. */
+  /**
+   * Inherits the expiration of the replaced values, choosing the one furthest in the future. Valid
+   * only for puts.
+   */
   record Keep() implements Expiry {}
 
   /** Removes the expiration. Valid only for touches. */

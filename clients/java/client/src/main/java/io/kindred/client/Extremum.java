@@ -2,7 +2,7 @@ package io.kindred.client;
 
 import java.util.OptionalLong;
 
-/** A CRDT that keeps the largest or smallest number that any client has offered. */
+/** A CRDT that keeps the largest or smallest number written by any client. */
 public final class Extremum {
 
   private final AsyncExtremum async;
@@ -12,9 +12,9 @@ public final class Extremum {
   }
 
   /**
-   * Offers a number, which is kept if it is the new maximum or minimum.
+   * Stores a number if it is a new maximum (or minimum).
    *
-   * @param number the number to offer
+   * @param number the candidate number
    * @return the resulting maximum or minimum
    * @throws KindredException if the operation fails
    */
@@ -25,7 +25,7 @@ public final class Extremum {
   /**
    * Reads the current maximum or minimum.
    *
-   * @return the number, or empty if none has been offered
+   * @return the number, or empty if none has been written
    * @throws KindredException if the operation fails
    */
   public OptionalLong value() {

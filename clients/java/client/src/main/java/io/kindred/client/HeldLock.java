@@ -16,7 +16,7 @@ import java.util.concurrent.CompletionException;
  */
 public final class HeldLock implements AutoCloseable {
 
-  /** Errors that mean that another client has written the key, so the lock is lost. */
+  /** Error reasons indicating that another client has written the key, so the lock is lost. */
   private static final Set<ErrorReason> OVER =
       Set.of(ErrorReason.CONFLICT, ErrorReason.REQUEST_FORGOTTEN);
 
@@ -28,8 +28,8 @@ public final class HeldLock implements AutoCloseable {
   private final long token;
 
   /**
-   * The interval between renewals. It is short enough that two renewals can fail before the lock
-   * expires.
+   * The interval between renewals. It is short enough that two renewals in a row can fail without
+   * the lock expiring.
    */
   private final Duration interval;
 

@@ -26,7 +26,9 @@ public final class KindredAsyncSession {
   private final KindredAsyncClient client;
   private final Map<Key, CausalContext> contexts;
 
-  /** The most recent operation for each key that has one in flight. */
+  /**
+   * The most recently submitted operation on each key. Keys with no pending operations are omitted.
+   */
   private final Map<Key, CompletableFuture<?>> tails = new HashMap<>();
 
   KindredAsyncSession(KindredAsyncClient client, int keysMax) {
@@ -218,8 +220,8 @@ public final class KindredAsyncSession {
     }
 
     /**
-     * Fails the operation by starting it ahead of its turn. Its gRPC context is already canceled,
-     * so no request is sent.
+     * Starts the operation without waiting for earlier operations. Its gRPC context is already
+     * canceled, so it fails immediately without sending a request.
      */
     private void giveUp() {
       if (begun.compareAndSet(false, true)) {

@@ -102,7 +102,7 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param key the key
    * @param value the value to store
-   * @param options the causality, expiration and write options
+   * @param options the context or blind write mode, the expiration, and the write options
    * @return the write's dot and the context for the next write
    * @throws KindredException if the operation fails
    */
@@ -138,7 +138,7 @@ public final class KindredClient implements AutoCloseable {
    * Deletes a key. A concurrently written value survives the delete.
    *
    * @param key the key
-   * @param options the causality and write options
+   * @param options the context or blind write mode, and the write options
    * @return the deletion's dot and the context for the next write
    * @throws KindredException if the operation fails
    */
@@ -249,8 +249,8 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
    *     order
-   * @param options the defaults for mutations without write options; a request ID covers the whole
-   *     batch
+   * @param options the defaults for mutations without write options; a request ID set here
+   *     identifies the whole batch
    * @return one item per mutation, in request order
    * @throws KindredException if the operation fails
    */
@@ -263,8 +263,8 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
    *     order
-   * @param options the defaults for mutations without write options; a request ID covers the whole
-   *     batch
+   * @param options the defaults for mutations without write options; a request ID set here
+   *     identifies the whole batch
    * @param onItem called once per mutation, in any order, by one thread at a time
    * @throws KindredException if the whole batch is rejected
    */
@@ -316,8 +316,8 @@ public final class KindredClient implements AutoCloseable {
    * @param step computes the new value; called again only if the previous result was not stored
    * @param options the read, resolver and write options
    * @return the key's state after the update
-   * @throws ConflictException if there are siblings but no resolver, or if other clients keep
-   *     writing first
+   * @throws ConflictException if there are siblings but no resolver, or if the update keeps losing
+   *     races to other clients
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
@@ -381,7 +381,7 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Returns a max register, which keeps the largest number offered to it.
+   * Returns a max register, which keeps the largest number written to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8
@@ -392,7 +392,7 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Returns a min register, which keeps the smallest number offered to it.
+   * Returns a min register, which keeps the smallest number written to it.
    *
    * @param bucket the bucket
    * @param key the key, which is encoded as UTF-8

@@ -265,7 +265,8 @@ public final class KindredClientBuilder {
     ManagedChannelBuilder<?> channel =
         channels
             .apply(address)
-            // The client does its own retries, following server rules that gRPC doesn't know.
+            // The client does its own retries, because gRPC can't tell which failures are safe to
+            // retry.
             .disableRetry()
             .executor(callbacks)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)

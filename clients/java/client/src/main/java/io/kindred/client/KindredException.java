@@ -92,8 +92,8 @@ public class KindredException extends RuntimeException {
    * Returns whether the operation can be retried without being applied twice. A retried write must
    * use the same {@link #requestId()}.
    *
-   * @return the server's assessment if there is one; otherwise true, except for a write that has an
-   *     unknown outcome and no request ID
+   * @return the value that the server reported, if any. Otherwise, false only for a write that has
+   *     an unknown outcome and no request ID.
    */
   public boolean safeToRetry() {
     return detail()

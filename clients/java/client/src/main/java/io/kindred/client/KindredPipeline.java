@@ -34,8 +34,8 @@ public final class KindredPipeline implements AutoCloseable {
   static final int DEFAULT_IN_FLIGHT_MAX = 1_024;
 
   /**
-   * The largest operation that safely fits the server's message limit. Larger ones need a unary
-   * call.
+   * The maximum size of an operation, safely below the server's message size limit. Larger
+   * operations must use a unary call.
    */
   private static final int OPERATION_BYTES_MAX = 3 << 20;
 
@@ -113,7 +113,7 @@ public final class KindredPipeline implements AutoCloseable {
    *
    * @param key the key
    * @param value the value to store
-   * @param options the causality, expiration and write options
+   * @param options the context or blind write mode, the expiration, and the write options
    * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
@@ -142,7 +142,7 @@ public final class KindredPipeline implements AutoCloseable {
    * Deletes a key.
    *
    * @param key the key
-   * @param options the causality and write options
+   * @param options the context or blind write mode, and the write options
    * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
@@ -217,8 +217,8 @@ public final class KindredPipeline implements AutoCloseable {
     PipelinedOperation<T> operation =
         new PipelinedOperation<>(key, message, attempts, decode, this::left);
     if (operation.bytes() > OPERATION_BYTES_MAX) {
-      // Don't send the operation. The server would close the stream, failing all its other
-      // operations.
+      // Don't send an oversized operation. The server would close the stream, which would fail
+      // every other operation on that stream.
       operation.giveUp(
           AttemptFailure.ofTooLarge(
               "a pipelined operation must be at most "

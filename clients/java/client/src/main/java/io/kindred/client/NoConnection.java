@@ -68,14 +68,13 @@ record NoConnection(String text, boolean misconfiguration) {
     }
     if (description.startsWith("No subject alternative")
         || description.startsWith("No name matching")) {
-      // Netty appends every name from every certificate.
+      // Strip the long list of certificate names that Netty appends to the message.
       String problem = description.replaceFirst(" found for .*", "");
       return misconfiguration(
           CERTIFICATE + "is for another host: use a hostname that it lists (" + problem + ")");
     }
     if (description.startsWith("Extended key usage does not permit")) {
-      return misconfiguration(
-          CERTIFICATE + "was issued for another purpose, such as for a client");
+      return misconfiguration(CERTIFICATE + "was issued for another purpose, such as for a client");
     }
     if (cause instanceof UnknownHostException) {
       return Optional.of(new NoConnection("the hostname cannot be resolved", false));

@@ -50,7 +50,7 @@ final class PipelineStream {
   private final Queue<PipelinedOperation<?>> queue = new ConcurrentLinkedQueue<>();
   private final Map<Long, PipelinedOperation<?>> pending = new ConcurrentHashMap<>();
 
-  /** The number of wakeups since the writer last checked the queue. */
+  /** The number of calls to {@link #wake} that the write loop has not handled yet. */
   private final AtomicInteger wanted = new AtomicInteger();
 
   private final BearerToken.Sent token = new BearerToken.Sent();

@@ -69,7 +69,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     }
     return message
         .setId(id)
-        // The server rejects a zero timeout. One nanosecond expires just as quickly.
+        // The server rejects a zero timeout, so send one nanosecond, which expires immediately.
         .setTimeout(Requests.duration(remaining.isZero() ? Duration.ofNanos(1) : remaining))
         .build();
   }
@@ -128,7 +128,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     return isDone() || attempts.isExpired(nowNanos);
   }
 
-  /** Ends an operation for which the stream delivered neither a response nor an error. */
+  /** Times out an operation that has received neither a response nor an error. */
   void expire() {
     if (isDone()) {
       // The caller has completed the future, for example with orTimeout.

@@ -12,7 +12,8 @@ record Place(String bucket, ByteString group) {
 
   /**
    * Parses a name. A trailing slash stays in the bucket name so that the server rejects it.
-   * Otherwise, a program that forgot the group would silently access the ungrouped keys.
+   * Otherwise, a program that passed an empty group by mistake would silently access the ungrouped
+   * keys.
    */
   static Place of(String name) {
     int slash = name.indexOf('/');

@@ -56,7 +56,8 @@ final class Placement {
 
   /**
    * Returns a key's ring position: the xxh64 of the bucket, a zero byte and the key. For a grouped
-   * key, the input is the bucket, the byte 1, the group's length as one byte, and the group.
+   * key, the input is the bucket, a 0x01 byte, the length of the group name as one byte, and the
+   * group name.
    */
   static long token(Key key) {
     Place place = key.place();

@@ -27,7 +27,7 @@ public record PutOptions(
   /**
    * Sets which versions the put replaces.
    *
-   * @param superseded a context of the same key, or a blind write mode
+   * @param superseded a context previously returned for this key, or a blind write mode
    * @return the options
    */
   public static PutOptions replacing(Causality superseded) {
@@ -37,7 +37,7 @@ public record PutOptions(
   /**
    * Sets which versions the put replaces.
    *
-   * @param superseded a context of the same key, or a blind write mode
+   * @param superseded a context previously returned for this key, or a blind write mode
    * @return a copy of these options with the new setting
    */
   public PutOptions withCausality(Causality superseded) {

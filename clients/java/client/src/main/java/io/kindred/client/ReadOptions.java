@@ -72,7 +72,8 @@ public final class ReadOptions {
   }
 
   /**
-   * Returns the number of replicas that must respond, which is an alternative to a level.
+   * Returns the number of replicas that must respond, if one was set instead of a consistency
+   * level.
    *
    * @return the count, or empty if the consistency level applies
    */
@@ -155,7 +156,7 @@ public final class ReadOptions {
      * Requires the response to include the versions that a context covers. This provides
      * read-your-writes at any consistency level.
      *
-     * @param context a context of the same key
+     * @param context a context previously returned for this key
      * @return this builder
      */
     public Builder minContext(CausalContext context) {
@@ -186,7 +187,8 @@ public final class ReadOptions {
     }
 
     /**
-     * Accepts weaker levels if the requested level can't be met. The report shows which was used.
+     * Accepts weaker levels if the requested level can't be met. The read report shows which level
+     * was met.
      *
      * @param levels the levels, from strongest to weakest
      * @return this builder

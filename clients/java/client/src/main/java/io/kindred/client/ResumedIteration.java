@@ -58,8 +58,8 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     @Override
     public boolean hasNext() {
       while (!items.hasNext()) {
-        // Mark the message as consumed only now. If the loop exits partway through a message, the
-        // next loop receives that message again.
+        // Mark a message as consumed only after the loop has taken all its items. If the loop exits
+        // partway through a message, the next loop receives that message again.
         message.ifPresent(ResumedIteration.this::used);
         // Clear the message before anything can throw, so that it isn't consumed twice.
         message = Optional.empty();

@@ -14,7 +14,7 @@ import java.util.function.Function;
 /**
  * A message stream that spans multiple calls, each resuming where the previous one was interrupted.
  * It fails over to the next node and gives up after the client's timeout. Reads block the calling
- * thread, and other threads may only close the stream.
+ * thread. The only method that other threads may call is {@code close}.
  *
  * @param <R> the message type
  */
@@ -106,7 +106,7 @@ final class ResumedStream<R> {
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
     // A node ends a stream when the stream's access token expires. If the stream has delivered a
-    // message, its token was valid at first, so reopen the stream with the client's current token.
+    // message, the token was initially valid, so reopen the stream with the client's current token.
     // If the token is rejected before the first message, the failure is permanent.
     boolean tokenExpired = delivered && status.getCode() == Status.Code.UNAUTHENTICATED;
     Duration wait =

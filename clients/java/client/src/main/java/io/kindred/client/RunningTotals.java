@@ -62,8 +62,8 @@ final class RunningTotals {
   }
 
   /**
-   * Makes the next request subtract an addition that was applied even though its caller canceled
-   * it.
+   * Undoes an addition that was applied despite being canceled. The next request subtracts the
+   * amount.
    */
   void undo(long amount) {
     Row known = row;

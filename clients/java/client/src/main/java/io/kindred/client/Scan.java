@@ -45,7 +45,8 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   static Scan<Key> of(Engine engine, KeyRange range, ReadOptions defaults) {
-    // Copy only the consistency settings. The other defaults are meant for single-key reads.
+    // Copy only the consistency settings. The client's other default read options apply only to
+    // single-key reads.
     ReadOptions.Builder read = ReadOptions.builder();
     defaults.consistency().ifPresent(read::consistency);
     defaults.replicas().ifPresent(read::replicas);

@@ -4,8 +4,8 @@ import io.grpc.ClientStreamTracer;
 import io.grpc.Metadata;
 
 /**
- * Records whether a call was written to the socket, which gRPC doesn't otherwise expose. If the
- * call was never sent, its write was definitely not applied.
+ * Records whether a call was written to the socket, which gRPC doesn't otherwise expose. If a call
+ * was never sent, the client knows that the write was not applied.
  */
 final class SentTracer extends ClientStreamTracer {
 

@@ -16,7 +16,7 @@ public record TouchOptions(Optional<CausalContext> context, Optional<WriteOption
   /**
    * Limits the touch to the versions that a context covers.
    *
-   * @param seen a context of the same key
+   * @param seen a context previously returned for this key
    * @return a copy of these options with the new setting
    */
   public TouchOptions withContext(CausalContext seen) {

@@ -27,7 +27,7 @@ import java.util.function.Consumer;
  */
 final class UpdateOperation {
 
-  /** Errors that mean that another client wrote first. */
+  /** Error reasons indicating that the update lost a race to another client. */
   private static final Set<ErrorReason> LOST_RACE =
       Set.of(
           ErrorReason.TOO_MANY_SIBLINGS,
@@ -162,7 +162,7 @@ final class UpdateOperation {
   }
 
   /**
-   * Merges the siblings after a write that was applied concurrently with another.
+   * Merges the siblings that this update's write created by racing with another write.
    *
    * @param seenLast the minimum context for the read
    * @param written the dot of this update's last write

@@ -34,7 +34,8 @@ public record UpdateOptions(
     if (attemptsMax < 1) {
       throw new IllegalArgumentException("attemptsMax must be at least 1, got " + attemptsMax);
     }
-    // The read must return everything that the write replaces.
+    // The update must read all versions and their data, or it would overwrite data that it never
+    // saw.
     read.ifPresent(
         options -> {
           if (options.omitData() || options.onConflict().equals(PICK_LATEST)) {

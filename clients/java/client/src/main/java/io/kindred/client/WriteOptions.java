@@ -92,7 +92,8 @@ public final class WriteOptions {
   }
 
   /**
-   * Returns the number of replicas that must acknowledge, which is an alternative to a level.
+   * Returns the number of replicas that must acknowledge, if one was set instead of a consistency
+   * level.
    *
    * @return the count, or empty if the consistency level applies
    */
@@ -110,7 +111,7 @@ public final class WriteOptions {
   }
 
   /**
-   * Returns the durability that an acknowledgment requires.
+   * Returns how durably a replica must store the write before its acknowledgment counts.
    *
    * @return the mode, or empty for the bucket's default
    */
@@ -174,9 +175,9 @@ public final class WriteOptions {
     }
 
     /**
-     * Sets the durability that an acknowledgment requires.
+     * Sets how durably a replica must store the write before its acknowledgment counts.
      *
-     * @param mode how durably a replica must store the write
+     * @param mode the durability mode
      * @return this builder
      */
     public Builder durability(Durability mode) {
